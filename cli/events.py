@@ -60,9 +60,8 @@ def events(
         if on or off:
             switch = {name: on for name, state in states.items() if state != "always"}
             if not switch:
-                raise Refused(
-                    f"always on: {', '.join(states)}. Only a PostgreSQL store has events that can be switched"
-                )
+                names = f"{' and '.join(states)} {'is' if len(states) == 1 else 'are'}"
+                raise Refused(f"{names} always on. `rota events` shows which events this store can switch")
             view = client.run(client.store.events(switch))
     if follow:
         keys = [f"{name}.{_word(queue, 'queue')}.{_word(handler, 'handler', '#')}" for name in types or ["*.*"]]
