@@ -133,7 +133,7 @@ async def _broker(
         for queue in queues:
             async for got in _first(publisher, work_queue(queue)):
                 with suppress(UsageError):
-                    highest = max(highest, decode(got.body).dispatch)
+                    highest = max(highest, *(work.dispatch for work in decode(got.body)))
     except RotaError as error:
         remedy = (
             "see the message" if isinstance(error, Refused) else "check that RabbitMQ is running, and check ROTA_BROKER"

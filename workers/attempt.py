@@ -40,15 +40,23 @@ _NUL = re.compile(r"(?<!\\)((?:\\\\)*)\\u0000")
 
 
 @dataclass(eq=False, slots=True)
+class Bundle:
+    """A delivery with several runs. `open` counts those that still need it."""
+
+    size: int
+    open: int
+
+
+@dataclass(eq=False, slots=True)
 class Job:
-    """A delivery with its parsed message. `delivery` becomes None when a copy in the delay ladder replaces it."""
+    """A run with its delivery. `delivery` becomes None when the run has ended, or has another message."""
 
     delivery: Delivery | None
     work: Work
     key: RunKey
     queue: str
     arrived: float
-    body: bytes
+    bundle: Bundle | None = None
 
 
 @dataclass(eq=False, slots=True)
@@ -57,6 +65,7 @@ class Attempt:
 
     began: when the store assigned the run.
     started: when the handler was called.
+    took: how long the handler ran, in seconds.
     stopped: when the coroutine was cancelled.
     cancelled: a user has requested a cancel.
     given_up: the thread or coroutine did not end in time. The store rejects its later writes.
@@ -76,6 +85,7 @@ class Attempt:
     began: float
     policy: Policy = NO_POLICY
     started: float | None = None
+    took: float = 0.0
     stopped: float | None = None
     cancelled: bool = False
     given_up: bool = False

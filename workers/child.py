@@ -51,7 +51,7 @@ _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 def order(attempt: Attempt) -> bytes:
     """Serializes an attempt for the process of its handler. The delivery stays in the worker."""
     values = {f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name != "handler"}
-    values["job"] = replace(attempt.job, delivery=None, body=b"")
+    values["job"] = replace(attempt.job, delivery=None)
     return pickle.dumps((attempt.handler.name, values))
 
 

@@ -167,6 +167,7 @@ class Executor:
         if attempt.given_up:
             self.stuck.discard(attempt)
             return
+        attempt.took = time.monotonic() - (attempt.started or attempt.began)
         self._done.append(ended)
         if not self._delivering:
             self._delivering = True

@@ -1,6 +1,6 @@
 """A worker's pipeline. It takes each run from the delivery of its message to the acknowledgement.
 
-    receive      a message arrives and waits for a free slot
+    receive      a message arrives, and its runs wait for free slots
     begin        the store assigns a batch of runs to this worker, each with its arguments and a new fence
     execute      threads, tasks and processes call the handlers (`executor.py`)
     judge        the handler's result or exception becomes the end of the attempt (`attempt.py`)
@@ -37,7 +37,7 @@ from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.request import REASON_LIMIT
 from rota.sched.model.run import Begins, End
-from rota.workers.attempt import Attempt, Job, judge
+from rota.workers.attempt import Attempt, Bundle, Job, judge
 from rota.workers.messages import FairQueue, Messages
 
 if TYPE_CHECKING:
@@ -87,6 +87,10 @@ class Pipeline:
         self.running: dict[tuple[RunKey, int], Attempt] = {}
         self.begun: Counter[str] = Counter()
         """The number of runs that have begun, by queue."""
+        self.bundle_size: dict[str, float] = {}
+        """The mean number of runs in recent messages, by queue."""
+        self.run_seconds: dict[str, float] = {}
+        """The mean length of recent runs, by queue. Schedulers choose the size of bundles by it."""
         self.stirred = asyncio.Event()
         """Set when a run begins, ends, or has to wait for a slot. `Prefetch` clears it."""
         self._inbox = FairQueue()
@@ -152,12 +156,16 @@ class Pipeline:
     def receive(self, delivery: Delivery) -> None:
         """Receives a message from the broker. Parks an unreadable message with the reason."""
         try:
-            work = decode(delivery.body)
+            runs = decode(delivery.body)
         except Exception as error:  # noqa: BLE001 - an unreadable message must not stop the queue
             parked.park(self.publisher, self.consumer, delivery, str(error))
             return
-        key = RunKey(work.job_id, work.scheduled_for)
-        self.put(Job(delivery, work, key, queue_of(delivery.queue) or "", time.monotonic(), delivery.body))
+        queue, now = queue_of(delivery.queue) or "", time.monotonic()
+        bundle = Bundle(len(runs), len(runs)) if len(runs) > 1 else None
+        _average(self.bundle_size, queue, len(runs))
+        for work in runs:
+            self._inbox.put(Job(delivery, work, RunKey(work.job_id, work.scheduled_for), queue, now, bundle))
+        self._wake.set()
 
     def put(self, job: Job) -> None:
         """Queues a message, so that its run can begin."""
@@ -222,6 +230,7 @@ class Pipeline:
         now = time.monotonic()
         ended = [each for each in ended if not each[0].released]
         for attempt, value, error in ended:
+            _average(self.run_seconds, attempt.job.queue, attempt.took)
             if isinstance(value, End):
                 end = value  # judged by the process of an isolated handler
             else:
@@ -392,7 +401,7 @@ class Pipeline:
 
     @property
     def waiting(self) -> int:
-        """The number of messages whose runs have not begun."""
+        """The number of delivered runs that have not begun."""
         return len(self._inbox)
 
     @property
@@ -457,7 +466,23 @@ class Pipeline:
 
     def return_waiting(self, queue: str | None = None, keep: int = 0) -> None:
         """Returns the waiting messages of a queue to the broker, except the first `keep`. Without a queue, returns all."""
-        self._messages.give_back(self._inbox.shorten(queue, keep) if queue else self._inbox.drop(lambda _: True))
+        jobs = self._inbox.shorten(queue, keep) if queue else self._inbox.drop(lambda _: True)
+        if queue and not self._can_publish:  # a part of a bundle cannot leave now, but it can still run here
+            self._inbox.put_back(job for job in jobs if job.bundle)
+            jobs = [job for job in jobs if not job.bundle]
+        self._messages.give_back(jobs)
+
+    def unpack(self, seconds: float) -> None:
+        """Publishes bundled runs one by one if they have waited here for this long, so that other workers can share them."""
+        before = time.monotonic() - seconds
+        if self._can_publish:
+            for job in self._inbox.drop(lambda job: job.bundle is not None and job.arrived <= before):
+                if self._messages.holds(job):
+                    self._messages.defer(job, None)
+
+    @property
+    def _can_publish(self) -> bool:
+        return self.publisher.up and not self.publisher.blocked
 
     def return_unstarted(self) -> None:
         """Hands back runs that have begun in the store, but are still waiting for a thread."""
@@ -484,6 +509,11 @@ class Pipeline:
                 self._messages.give_back([attempt.job])
         self.executor.unstarted()
         self.executor.close()
+
+
+def _average(means: dict[str, float], queue: str, value: float) -> None:
+    """Adds a value to a moving mean of about the last 50."""
+    means[queue] = 0.98 * means.get(queue, value) + 0.02 * value
 
 
 def _policy(run: Begun) -> Policy:

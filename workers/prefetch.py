@@ -2,7 +2,7 @@
 
 While a worker holds a message, no other worker can run it. So a worker should hold only the messages that it will start soon. But
 for short runs, a small prefetch would limit throughput to the broker's latency. So the prefetch follows the rate at which runs
-begin.
+begin, and the size of bundles. Bundled runs that still have to wait return to their queue as single messages.
 
 A worker is full if all its slots are busy and no run has begun or ended for a while. It then returns its waiting messages. From
 then on it takes one message at a time, and only if no other worker can.
@@ -31,15 +31,22 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 WIDE = 1000
-"""The largest prefetch. It is enough for two batches of the store."""
+"""The largest prefetch, in runs. It is enough for two batches of the store."""
 AHEAD_SECONDS = 0.4
 """A worker should hold the messages that will begin within this time. It adapts its prefetch if that is off by a factor of 4."""
+UNPACK_SECONDS = 1.0
+"""The longest time that a bundled run waits for a slot."""
 
 
-def wanted(now: int, least: int, rate: float) -> int:
-    """Returns the next prefetch of a queue, from `least` to WIDE. `rate` is the number of runs that begin there per second."""
-    good = AHEAD_SECONDS * rate
-    return now if now >= least and good / 4 <= now <= good * 4 else max(least, min(WIDE, round(good)))
+def wanted(now: int, least: int, rate: float, size: float = 1.0) -> int:
+    """Returns the next prefetch of a queue, which is `least` messages or more.
+
+    rate: the number of runs that begin per second.
+    size: the number of runs in a message.
+    """
+    good, widest = AHEAD_SECONDS * rate / size, WIDE / size
+    fits = least <= now <= 2 * widest and min(good, 2 * widest) / 4 <= now <= good * 4
+    return now if fits else max(least, round(min(widest, good)))
 
 
 @dataclass(eq=False)
@@ -88,10 +95,12 @@ class Prefetch:
             self.pipeline.return_waiting()
 
     async def _adapt(self, *, full: bool) -> None:
+        self.pipeline.unpack(0.0 if full else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
         for queue, held in self._held.items():
             rate = (begun[queue] - self._begun[queue]) / max(0.001, now - self._then)
-            next_ = 1 if full else self.settings.prefetch or wanted(held, self.least, rate)
+            size = self.pipeline.bundle_size.get(queue, 1.0)
+            next_ = 1 if full else self.settings.prefetch or wanted(held, self.least, rate, size)
             if next_ != held:
                 self._held[queue] = next_
                 await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)

@@ -289,5 +289,6 @@ class Worker:
         }
         self._stats.set("degraded", [name for name, present in problems.items() if present])
         self._stats.set("running", len(pipeline.running))
+        self._stats.set("run_s", pipeline.run_seconds.copy())
         self._stats.set("held", self._consumer.held)
         return self._stats.to_json()

@@ -1,8 +1,12 @@
 """Encodes and decodes the work message, which schedulers publish and workers receive. Pure.
 
-The body is UTF-8 JSON: `{"v": 1, "job_id", "scheduled_for", "dispatch", "handler", "args", "tenant"}`. A worker reads only the
-run's key and dispatch number. The store returns the handler and its arguments when the run begins, so a forged message cannot
-change them. `handler` and `tenant` are there for people who inspect a queue. `args` is always null.
+The body is UTF-8 JSON. It names one run, or a bundle of runs:
+
+    {"v": 1, "job_id", "scheduled_for", "dispatch", "handler", "args", "tenant"}
+    {"v": 2, "runs": [[job_id, scheduled_for, dispatch, handler, tenant], ...]}
+
+A worker uses only a run's key and dispatch number. The store returns the handler and its arguments when the run begins, so a
+forged message cannot change them. `handler` and `tenant` are there for people who inspect a queue. `args` is always null.
 """
 
 from __future__ import annotations
@@ -10,58 +14,65 @@ from __future__ import annotations
 import json
 import re
 from datetime import datetime
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import UsageError
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rota.sched.model.run import Dispatch
 
-VERSION = 1
+SINGLE, BUNDLE = 1, 2
+"""The values of `v`."""
+MOST_RUNS = 500
+"""The largest bundle that a member accepts."""
 
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 _TICK = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
 _loads = json.JSONDecoder().decode  # faster than `json.loads`, which checks the type of its argument first
-_quoted = lru_cache(4096)(json.JSONEncoder(ensure_ascii=False).encode)
-"""Encodes the name of a handler or tenant as JSON. The cache helps because there are few different names."""
+_dumps = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
 
 class Work(NamedTuple):
-    """The fields of a work message that members read."""
+    """A run in a work message."""
 
     job_id: str
     scheduled_for: str
     dispatch: int
+    handler: str = ""
+    tenant: str | None = None
 
 
-def encode(d: Dispatch) -> bytes:
-    """Returns the message body for a dispatch."""
-    tenant = "null" if d.tenant is None else _quoted(d.tenant)
-    return (
-        f'{{"v":{VERSION},"job_id":"{d.job_id}","scheduled_for":"{d.scheduled_for}","dispatch":{d.dispatch},'
-        f'"handler":{_quoted(d.handler)},"args":null,"tenant":{tenant}}}'
-    ).encode()
+def encode(*runs: Dispatch | Work) -> bytes:
+    """Returns the body of the message for one run or more."""
+    rows = [(run.job_id, run.scheduled_for, run.dispatch, run.handler, run.tenant) for run in runs]
+    if len(rows) > 1:
+        return _dumps({"v": BUNDLE, "runs": rows}).encode()
+    return _dumps({"v": SINGLE, **dict(zip(Work._fields, rows[0], strict=True)), "args": None}).encode()
 
 
-def decode(body: bytes) -> Work:
-    """Parses a message body. Raises UsageError for invalid JSON, another version, or invalid fields."""
+def decode(body: bytes) -> list[Work]:
+    """Returns the runs of a message. Raises UsageError for invalid JSON, another version, or invalid fields."""
     try:
         m = _loads(body.decode())
     except (ValueError, RecursionError) as error:
         raise UsageError(f"not a work message: {error} in {body[:80]!r}") from None
-    if not isinstance(m, dict) or m.get("v") != VERSION:
-        raise UsageError(f"not a work message of version {VERSION}: {body[:80]!r}; was it published by a newer Rota?")
-    work = Work(m.get("job_id", ""), m.get("scheduled_for", ""), m.get("dispatch", 0))
-    if not _is_good(*work):
-        raise UsageError(f"work message with a missing or invalid field: {work!r:.300}")
-    return work
+    if not isinstance(m, dict) or m.get("v") not in (SINGLE, BUNDLE):
+        raise UsageError(f"not a work message of version 1 or 2: {body[:80]!r}; was it published by a newer Rota?")
+    rows = m.get("runs") if m["v"] == BUNDLE else [[m.get(name) for name in Work._fields]]
+    if not isinstance(rows, list) or not 0 < len(rows) <= MOST_RUNS:
+        raise UsageError(f"not a work message: a bundle has 1 to {MOST_RUNS} runs, but this is {body[:80]!r}")
+    return [_work(row) for row in rows]
 
 
-def _is_good(job_id: Any, tick: Any, dispatch: Any) -> bool:
+def _work(row: Sequence[Any]) -> Work:
     try:
+        job_id, tick, dispatch, handler, tenant = row
         datetime.fromisoformat(tick)
-        names_run = _ID.fullmatch(job_id) and _TICK.fullmatch(tick)
+        if _ID.fullmatch(job_id) and _TICK.fullmatch(tick) and type(dispatch) is int and 0 < dispatch < 1 << 63:
+            handler = handler[:100] if isinstance(handler, str) else ""
+            return Work(job_id, tick, dispatch, handler, tenant[:100] if isinstance(tenant, str) else None)
     except (TypeError, ValueError):
-        return False
-    return bool(names_run) and type(dispatch) is int and 0 < dispatch < 1 << 63
+        pass
+    raise UsageError(f"work message with a missing or invalid field: {row!r:.300}")

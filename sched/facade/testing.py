@@ -215,7 +215,7 @@ class Sandbox:
             self._do(begin)
 
     def _attempt(self, begun: Begun, dispatch: Dispatch) -> Attempt:
-        job = Job(None, Work(*begun.key, dispatch.dispatch), begun.key, dispatch.queue, 0.0, b"")
+        job = Job(None, Work(*begun.key, dispatch.dispatch), begun.key, dispatch.queue, 0.0)
         policy = Policy.from_json(json.loads(begun.policy)) if begun.policy else NO_POLICY
         handler = self.app.handlers[begun.handler]
         return Attempt(job, begun, handler, time.monotonic(), policy, checkpoint=begun.checkpoint)

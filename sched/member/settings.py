@@ -28,6 +28,7 @@ _NUMBERS = {
     "processes": (1, 256),
     "prefetch": (0, 65_535),
     "batch": (1, 10_000),
+    "bundle": (0, 500),
     "confirm_window": (1, 100_000),
 }
 _NAMESPACE = re.compile(r"[A-Za-z0-9_-]{1,30}", re.ASCII)
@@ -74,8 +75,10 @@ class Settings:
     """The `consumer_timeout` of your RabbitMQ. A worker replaces or returns each message after a third of it."""
     batch: int = 500
     """Jobs that a scheduler claims at once, at most."""
+    bundle: int = 0
+    """Runs that a scheduler puts into one message, at most. 0 adapts the number to the backlog, and 1 turns bundles off."""
     confirm_window: int = 2000
-    """Messages that a scheduler publishes ahead of the broker's confirms, at most."""
+    """Runs that a scheduler publishes ahead of the broker's confirms, at most."""
     history_keep: float = 14 * 86_400.0
     """Ended runs are deleted this long after the end of their day (UTC)."""
     log_level: str = "info"

@@ -46,6 +46,12 @@ def upper(number: int) -> float:
     return _FIRST * math.exp(_GROWTH * number)
 
 
+def run_seconds(members: Iterable[Mapping[str, Any]], queue: str) -> float | None:
+    """Returns the mean length of a queue's recent runs, in seconds. None if no member reports any."""
+    found = [each["run_s"][queue] for each in members if queue in each.get("run_s", ())]
+    return round(sum(found) / len(found), 6) if found else None
+
+
 def totals(members: Iterable[Mapping[str, Any]], counter: str) -> dict[str, int]:
     """Sums a counter over several members, by kind."""
     counted: Counter[str] = Counter()

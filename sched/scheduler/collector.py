@@ -36,14 +36,14 @@ class Collector(Inbox):
                 good.append(delivery)
                 continue
             try:
-                work = decode(delivery.body)
+                runs = decode(delivery.body)
             except Exception as error:  # noqa: BLE001 - an unreadable message must not stop the queue
                 self.park(delivery, str(error))
                 continue
             good.append(delivery)
             # `x-first-death-reason` does not help: after the delay ladder, it is always `expired`.
             if newest_death(delivery.properties.headers).get("reason") != "rejected":
-                lost.append((RunKey(work.job_id, work.scheduled_for), work.dispatch))
+                lost += [(RunKey(work.job_id, work.scheduled_for), work.dispatch) for work in runs]
         if lost:
             await self.patiently(self._store.redispatch(lost), batch[0])
         for delivery in good:

@@ -2,13 +2,16 @@
 
 When many jobs are due at once, the rest stays in the store, where users can list, cancel and reorder them. The scheduler queries
 the broker with passive declares, once a second for queues in use. Between two queries it counts its own publishes.
+
+The broker counts messages, and a message can be a bundle of runs. A scheduler assumes that the waiting messages are its own latest
+ones. If there are more, it counts one run for each of the others.
 """
 
 from __future__ import annotations
 
 import logging
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import NAME
@@ -26,6 +29,11 @@ log = logging.getLogger(__name__)
 class _Queue:
     cap: int
     ready: int = 0
+    """The number of messages at the last query."""
+    runs: int = 0
+    """The number of runs in these messages."""
+    sizes: list[int] = field(default_factory=list)
+    """The number of runs in each message of this scheduler that may still wait, the oldest first."""
     consumers: int = 0
     since: int = 0
     """The number of runs published since the last query."""
@@ -37,7 +45,12 @@ class _Queue:
 
     @property
     def full(self) -> bool:
-        return self.ready + self.since >= self.cap
+        return self.runs + self.since >= self.cap
+
+    @property
+    def filling(self) -> bool:
+        """Whether the queue may reach its cap soon, or its workers may make room soon."""
+        return self.since >= self.cap / 8 or bool(self.consumers and self.runs >= self.cap / 2)
 
 
 class Depths:
@@ -66,10 +79,16 @@ class Depths:
     def __contains__(self, queue: str) -> bool:
         return queue in self._queues
 
-    def published(self, queue: str) -> None:
-        """Counts a run that was published to a queue."""
+    def published(self, queue: str, runs: int = 1) -> None:
+        """Counts a message that was published to a queue."""
         if queue in self._queues:
-            self._queues[queue].since += 1
+            self._queues[queue].since += runs
+            self._queues[queue].sizes.append(runs)
+
+    def of(self, queue: str) -> tuple[int, int]:
+        """Returns the numbers of waiting runs and of workers at the last query."""
+        q = self._queues.get(queue)
+        return (q.runs, q.consumers) if q else (0, 0)
 
     @property
     def closed(self) -> set[str]:
@@ -81,19 +100,24 @@ class Depths:
         """The queues without messages, according to the last query."""
         return [name for name, q in self._queues.items() if q.empty]
 
-    async def refresh(self, link: Link) -> None:
-        """Queries the broker for the queues in use.
+    async def refresh(self, link: Link, *, filling: bool = False) -> None:
+        """Queries the broker for the queues in use, or only for those that are `filling`.
 
         Every `pause` seconds, it also queries empty queues and the parked messages.
         """
         everything = time.monotonic() >= self._all_at
-        queried = [(name, q, q.since) for name, q in self._queues.items() if everything or not q.empty]
+        queried = [
+            (name, q, len(q.sizes))
+            for name, q in self._queues.items()
+            if everything or (q.filling if filling else not q.empty)
+        ]
         names = [work_queue(name) for name, _, _ in queried] + [PARKED] * everything
         depths = await link.depths(names) if names else []
         for (_, q, before), depth in zip(queried, depths, strict=False):
             q.known = True
             q.ready, q.consumers = (depth.messages, depth.consumers) if depth else (0, 0)
-            q.since -= before
+            waiting, later = q.sizes[max(0, before - q.ready) : before], q.sizes[before:]
+            q.runs, q.since, q.sizes = sum(waiting) + q.ready - len(waiting), sum(later), waiting + later
         if everything:
             self.parked = depths[-1].messages if depths[-1] else 0
             self._all_at = time.monotonic() + self._pause

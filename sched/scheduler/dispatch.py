@@ -17,6 +17,7 @@ from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.topology import JOBS, work_queue
 from rota.sched.broker.work import encode
 from rota.sched.member.lifecycle import set_within
+from rota.sched.scheduler.bundles import Bundler
 from rota.sched.store.watermark import Watermark
 
 if TYPE_CHECKING:
@@ -59,6 +60,7 @@ class Dispatcher:
         *,
         batch: int,
         window: int,
+        bundle: int = 0,
     ) -> None:
         self._store = store
         self._link = link
@@ -71,14 +73,18 @@ class Dispatcher:
         self._window = window
         self._declared: set[str] = set()
         self._todo: list[int] = []
-        """The dispatch numbers to publish next."""
+        """The keys of `outstanding` to publish next."""
         self._failed: list[int] = []
-        """The dispatch numbers to publish again after a pause."""
+        """The keys to publish again after a pause."""
         self._confirmed = asyncio.Event()
         self._closed = False
         self.wake = asyncio.Event()
         """Set when the next round should start at once."""
-        self.outstanding: dict[int, tuple[str, Outgoing]] = {}
+        self.bundler = Bundler(depths, bundle)
+        self.outstanding: dict[int, list[Dispatch]] = {}
+        """The runs of each unconfirmed message, by the dispatch number of the first."""
+        self.unconfirmed = 0
+        """The number of these runs."""
         self.watermark = Watermark()
         self.unroutable: set[str] = set()
         self.numbers_back = False
@@ -88,7 +94,7 @@ class Dispatcher:
         """The number of runs that may be claimed now."""
         if not self._publisher.up or self._publisher.blocked or not self._trust.held:
             return 0
-        return max(0, self._window - len(self.outstanding))
+        return max(0, self._window - self.unconfirmed)
 
     async def run(self, patience: float) -> None:
         """Runs rounds until it is cancelled.
@@ -141,10 +147,11 @@ class Dispatcher:
             self.numbers_back = not rising
             if not rising:
                 log.error("the store repeats dispatch numbers: was it restored from a backup? Run `rota doctor`")
-        for d in runs:
-            self.outstanding[d.dispatch] = (d.queue, Outgoing(JOBS, work_queue(d.queue), encode(d), str(d.dispatch)))
-            self._depths.published(d.queue)
-        self._todo += numbers
+        self.unconfirmed += len(runs)
+        for bundle in self.bundler.pack(sorted(runs)):
+            self.outstanding[bundle[0].dispatch] = bundle
+            self._todo.append(bundle[0].dispatch)
+            self._depths.published(bundle[0].queue, len(bundle))
         await self._publish_all()
 
     async def _publish_all(self) -> None:
@@ -152,7 +159,7 @@ class Dispatcher:
         if not self._todo or not self._publisher.up:
             return
         numbers = list(self._todo)
-        await self._declare({self.outstanding[n][0] for n in numbers if n in self.outstanding})
+        await self._declare({self.outstanding[n][0].queue for n in numbers if n in self.outstanding})
         del self._todo[: len(numbers)]
         for number in numbers:
             if number in self.outstanding:
@@ -162,8 +169,10 @@ class Dispatcher:
         if not self._trust.held:  # another scheduler may have it now; otherwise it waits for the next heartbeat
             self._later(number)
             return
+        runs = self.outstanding[number]
         try:
-            self._publisher.publish(self.outstanding[number][1], partial(self._settled, number))
+            message = Outgoing(JOBS, work_queue(runs[0].queue), encode(*runs), str(number))
+            self._publisher.publish(message, partial(self._settled, number))
         except UsageError as error:  # a bug in Rota, because stored names are valid
             log.error("dispatch %s cannot be published: %s", number, error)  # noqa: TRY400 - the message is enough
             self._later(number)
@@ -171,10 +180,11 @@ class Dispatcher:
     def _settled(self, number: int, outcome: Publish) -> None:
         if self._closed or number not in self.outstanding:
             return
-        queue, _ = self.outstanding[number]
+        queue = self.outstanding[number][0].queue
         if outcome is Publish.CONFIRMED:
-            del self.outstanding[number]
-            self.watermark.confirm(number)
+            runs = self.outstanding.pop(number)
+            self.unconfirmed -= len(runs)
+            self.watermark.confirm(*[run.dispatch for run in runs])
             self.unroutable.discard(queue)
             self._confirmed.set()
             return

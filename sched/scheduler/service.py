@@ -11,6 +11,7 @@ old id.
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import time
 from typing import TYPE_CHECKING, Any
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
+    from rota.sched.scheduler.bundles import Bundler
 
 log = logging.getLogger(__name__)
 
@@ -133,7 +135,9 @@ class Scheduler:
         self._stats.rejoin()
         log.info("scheduler %s joined", member)
         parts = (store, self._link, self._publisher, member, trust, self._depths, self._stats)
-        dispatcher = self._dispatcher = Dispatcher(*parts, batch=settings.batch, window=settings.confirm_window)
+        dispatcher = self._dispatcher = Dispatcher(
+            *parts, batch=settings.batch, window=settings.confirm_window, bundle=settings.bundle
+        )
         heart = Heartbeat(
             store,
             member,
@@ -148,7 +152,8 @@ class Scheduler:
                 stop.wait(),
                 heart.lost.wait(),
                 dispatcher.run(STUCK_SECONDS),
-                every(DEPTH_SECONDS, self._measure),
+                self._measure(),
+                every(settings.beat, lambda: self._read_run_lengths(dispatcher.bundler)),
                 every(settings.beat, self._sweep),
                 every(EVENT_SECONDS, lambda: self._publish_events(member)),
                 every(HOUSE_SECONDS, self._keep_house),
@@ -181,8 +186,25 @@ class Scheduler:
             self._publisher.publish(hint, lambda _: None)
 
     async def _measure(self) -> None:
-        if self._publisher.up:
-            await self._tolerant("depths", self._depths.refresh(self._publisher))
+        """Queries the depths of queues, four times as often near their cap. Otherwise the cap would limit the runs per second."""
+        for filling in itertools.cycle((False, True, True, True)):
+            if self._publisher.up:
+                closed = self._depths.closed
+                await self._tolerant("depths", self._depths.refresh(self._publisher, filling=filling))
+                if closed - self._depths.closed:
+                    self._wake()
+            await asyncio.sleep(DEPTH_SECONDS / 4)
+
+    async def _read_run_lengths(self, bundler: Bundler) -> None:
+        if not bundler.busy:
+            return
+        bundler.busy = False
+        try:
+            view = await self._command_link.run(self._store.status())
+        except Exception as error:  # noqa: BLE001 - an edited row must not stop claims, which work without these figures
+            log.warning("cannot read the lengths of recent runs: %s", error)
+        else:
+            bundler.run_seconds = {queue["name"]: queue["run_s"] for queue in view.queues}
 
     async def _sweep(self) -> None:
         """Finds dead members, and the runs that lost their worker or their message."""
@@ -265,5 +287,5 @@ class Scheduler:
         self._stats.set("degraded", [name for name, present in problems.items() if present])
         self._stats.set("queues", self._depths.figures())
         self._stats.set("parked", self._depths.parked)
-        self._stats.set("unconfirmed", len(dispatcher.outstanding) if dispatcher else 0)
+        self._stats.set("unconfirmed", dispatcher.unconfirmed if dispatcher else 0)
         return self._stats.to_json()

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, get_args
 
-from rota.sched.model.figures import COUNTERS, Lag, last_hour, percentiles, totals
+from rota.sched.model.figures import COUNTERS, Lag, last_hour, percentiles, run_seconds, totals
 from rota.sched.model.ledger import seconds_between
 from rota.sched.model.states import OUTCOMES
 
@@ -165,7 +165,10 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     view = StatusView(
         now=now,
         members=[row for row in rows if row["state"] in {"live", "silent"}],
-        queues=[{**queue, **depths.get(queue["name"], unknown)} for queue in queues],
+        queues=[
+            {**queue, **depths.get(queue["name"], unknown), "run_s": run_seconds(live, queue["name"])}
+            for queue in queues
+        ],
         lag={
             "oldest_due_s": max([0.0, *due_s.values()]),
             "oldest_running_s": oldest_running or 0.0,

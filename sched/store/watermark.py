@@ -28,10 +28,11 @@ class Watermark:
                 self._open[number] = None
                 self._highest = number
 
-    def confirm(self, number: int) -> None:
-        """Records that the broker has confirmed a dispatch."""
+    def confirm(self, *numbers: int) -> None:
+        """Records that the broker has confirmed dispatches."""
         with self._lock:
-            self._open.pop(number, None)
+            for number in numbers:
+                self._open.pop(number, None)
 
     @property
     def value(self) -> int:

@@ -45,7 +45,7 @@ def test_lod_01_jitter_spreads_a_herd_is_reproducible_and_never_reaches_the_next
 
 
 def test_lod_01_ten_thousand_schedules_for_the_same_instant_are_published_soon_and_once(field, clock):
-    """Without `self.outstanding.pop(number)` in `_settled` (sched/scheduler/dispatch.py), publishing stops at the confirm
+    """Without `self.unconfirmed -= len(runs)` in `_settled` (sched/scheduler/dispatch.py), publishing stops at the confirm
     window.
     """
     field.env["ROTA_STORE"] = clock.url

@@ -45,7 +45,7 @@ async def pool(store=NOWHERE, app="isolated_app:app", size=2):
 def attempt_of(name, /, begun=None, timeout=None, **args):
     run = begun or Begun(KEY, 7, name, "", None, 1, 0, 0, 0.0, 0.0)
     return Attempt(
-        Job(None, None, run.key, "isolated", 0.0, b""),
+        Job(None, None, run.key, "isolated", 0.0),
         run._replace(args=json.dumps(args)),
         isolated_app.app.handlers[name],
         time.monotonic(),

@@ -46,6 +46,7 @@ PROCESSES = "tests/integration/test_isolated.py::"
 INGEST = "tests/integration/test_ingest.py::"
 UNIT_PIPELINE = "tests/unit/test_pipeline.py::"
 UNIT_DISPATCH = "tests/unit/test_dispatch.py::"
+UNIT_BUNDLES = "tests/unit/test_bundles.py::"
 UNIT_EVENTS = "tests/unit/test_events.py::"
 UNIT_LANES = "tests/unit/test_lanes.py::"
 UNIT_HEARTBEAT = "tests/unit/test_heartbeat.py::"
@@ -314,11 +315,66 @@ MUTATIONS = (
         (
             Edit(
                 MESSAGES,
-                "self.consumer.ack(job.delivery)\n            job.delivery = None\n",
-                "self.consumer.ack(job.delivery)\n",
+                "delivery, job.delivery = job.delivery, None",
+                "delivery = job.delivery",
             ),
         ),
         (UNIT_PIPELINE + "test_a_run_released_after_its_message_was_replaced_is_published_again_at_once",),
+    ),
+    # Bundles.
+    Mutation(
+        "bundle-acked-with-its-first-run",
+        "a worker acknowledges a bundle while other runs still need it",
+        (Edit(MESSAGES, "            if job.bundle.open:\n", "            if False:\n"),),
+        (UNIT_BUNDLES + "test_a_bundle_is_acknowledged_when_its_last_run_has_ended",),
+    ),
+    Mutation(
+        "dead-run-rejects-its-bundle",
+        "a dead run takes the message of its neighbours away",
+        (
+            Edit(
+                MESSAGES,
+                "        if job.bundle is not None:\n            self.ack(job)",
+                "        if False:\n            self.ack(job)",
+            ),
+        ),
+        (UNIT_BUNDLES + "test_a_bundle_is_acknowledged_when_its_last_run_has_ended",),
+    ),
+    Mutation(
+        "part-returns-the-whole-bundle",
+        "one run that is handed back returns its running neighbours, too",
+        (Edit(MESSAGES, "leaving[job.bundle] == job.bundle.size", "True"),),
+        (UNIT_BUNDLES + "test_a_run_that_continues_leaves_its_bundle_with_a_confirmed_message",),
+    ),
+    Mutation(
+        "bundles-are-never-unpacked",
+        "long runs wait behind each other in one worker",
+        (Edit(PIPELINE, "job.bundle is not None and job.arrived <= before", "False"),),
+        (UNIT_BUNDLES + "test_runs_that_wait_too_long_return_as_single_messages",),
+    ),
+    Mutation(
+        "unpacks-during-an-alarm",
+        "runs can neither leave nor start while RabbitMQ blocks publishers",
+        (Edit(PIPELINE, "self.publisher.up and not self.publisher.blocked", "True"),),
+        (UNIT_BUNDLES + "test_bundled_runs_stay_while_the_broker_blocks_publishers",),
+    ),
+    Mutation(
+        "confirm-counts-for-one-run",
+        "the watermark stops at the second run of a bundle",
+        (Edit(DISPATCH, "confirm(*[run.dispatch for run in runs])", "confirm(number)"),),
+        (UNIT_BUNDLES + "test_a_confirm_counts_for_all_runs_of_a_bundle",),
+    ),
+    Mutation(
+        "cap-counts-messages",
+        "bundles make the cap of a queue fifty times as large",
+        (Edit("sched/scheduler/depths.py", "sum(waiting) + q.ready - len(waiting)", "q.ready"),),
+        (UNIT_BUNDLES + "test_the_cap_of_a_queue_counts_runs",),
+    ),
+    Mutation(
+        "collector-repairs-one-run",
+        "the other runs of a dead-lettered bundle have no message",
+        (Edit(COLLECTOR, "for work in runs]", "for work in runs[:1]]"),),
+        ("tests/integration/test_bundles.py::test_all_runs_of_a_dead_lettered_bundle_are_published_again",),
     ),
     # Rule 7: the reconciler.
     Mutation(

@@ -55,7 +55,7 @@ class Watch:
         return None
 
     def publish(self, message: Any, done: Any) -> None:
-        self.found.append(decode(message.body).job_id)
+        self.found += [work.job_id for work in decode(message.body)]
         self.news.set()
         loop = asyncio.get_running_loop()
         if self.returned:

@@ -31,7 +31,7 @@ async def context(house):
     """The context and attempt of a run that has begun."""
     house.sql("create table effect (key text)")
     *_, begun = house.started()
-    job = Job(None, None, begun.key, "mail", 0.0, b"")
+    job = Job(None, None, begun.key, "mail", 0.0)
     attempt = Attempt(job, begun._replace(args='{"n": 1}'), send, 0.0)
     trust = Trust(15)
     trust.renewed(now())

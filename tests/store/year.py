@@ -164,7 +164,7 @@ class Year:
 
     async def _execute(self) -> None:
         taken, self.mailbox.messages = self.mailbox.messages, []
-        works = [decode(body) for body in taken]
+        works = [work for body in taken for work in decode(body)]
         refs = [(RunKey(w.job_id, w.scheduled_for), w.dispatch) for w in works]
         begun = (await self.link.run(self.house.store.begin(self.worker, refs))).begun if refs else []
         now = self.clock.now

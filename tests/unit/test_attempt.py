@@ -24,7 +24,7 @@ def work() -> None: ...
 
 def an_attempt(number=1, age=0.0, **more):
     run = Begun(RunKey(new_job_id(), TICK), 1, "work", "{}", None, number, 0, 0, age, 0.0)
-    return Attempt(Job(None, None, run.key, "tests", 0.0, b""), run, work, 0.0, **more)
+    return Attempt(Job(None, None, run.key, "tests", 0.0), run, work, 0.0, **more)
 
 
 def raised(error):

@@ -9,7 +9,7 @@ def filled(text):
     """A queue with one delivery for each word: `b2` is the second delivery of queue b."""
     queue = FairQueue()
     for word in text.split():
-        queue.put(SimpleNamespace(queue=word[0], name=word))
+        queue.put(SimpleNamespace(queue=word[0], name=word, bundle=None))
     return queue
 
 

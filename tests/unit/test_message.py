@@ -18,7 +18,7 @@ text = st.text(st.characters(exclude_categories=["Cs"]))
 @given(st.integers(1, 2**63 - 1), text, st.none() | text)
 def test_a_work_message_survives_encoding(number, handler, tenant):
     body = encode(Dispatch(number, JOB, TICK, "q", handler, tenant))
-    assert decode(body) == Work(JOB, TICK, number)
+    assert decode(body) == [Work(JOB, TICK, number, handler[:100], tenant and tenant[:100])]
     assert json.loads(body) == {**GOOD, "dispatch": number, "handler": handler, "args": None, "tenant": tenant}
 
 
@@ -32,6 +32,8 @@ def test_a_message_without_a_required_field_is_rejected(field):
     "change",
     [
         {"v": 2},
+        {"v": 3},
+        {"v": []},
         {"job_id": "x"},
         {"job_id": JOB.upper()},
         {"scheduled_for": "2026-11-30T02:00:00Z"},
@@ -59,4 +61,4 @@ def test_a_deeply_nested_message_is_a_usage_error():
 
 
 def test_unknown_fields_are_ignored():
-    assert decode(json.dumps({**GOOD, "later": 1}).encode()).dispatch == 7
+    assert decode(json.dumps({**GOOD, "later": 1}).encode())[0].dispatch == 7

@@ -48,6 +48,8 @@ class Bench:
             waiting=0,
             receive=None,
             begun=Counter(),
+            bundle_size={},
+            unpack=lambda _: None,
             stirred=asyncio.Event(),
             full=lambda _: self.full,
             return_waiting=lambda queue=None, keep=0: self.calls.append(("return", queue, keep)),

@@ -15,7 +15,7 @@ from rota.sched.timing import policies
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-NAMES = (*COMMANDS, "answer", "work", "event")
+NAMES = (*COMMANDS, "answer", "work", "bundle", "event")
 
 
 @cache
