@@ -26,6 +26,13 @@ _WIDEST = 1024
 """The largest whole number, in bits."""
 
 
+def is_simple(value: object) -> bool:
+    """Whether a value is ASCII text or a small whole number, which need no further check. Most arguments are."""
+    if type(value) is str:
+        return value.isascii() and "\0" not in value
+    return type(value) is int and value.bit_length() <= _WIDEST
+
+
 def check_json(value: object, path: str, depth: int = 0) -> None:
     """Raises UsageError for a value that JSON or the store cannot hold. `path` is the name of the value in the message."""
     if depth > _DEEPEST:
@@ -37,8 +44,9 @@ def check_json(value: object, path: str, depth: int = 0) -> None:
         for key, item in value.items():
             if not isinstance(key, str):
                 raise UsageError(f"{path} has the key {quoted(key)}: keys of JSON objects are text, use str(...)")
-            check_storable(key, f"a key of {path}")
-            check_json(item, f"{path}.{key}", depth + 1)
+            if depth or not (is_simple(key) and is_simple(item)):
+                check_storable(key, f"a key of {path}")
+                check_json(item, f"{path}.{key}", depth + 1)
     elif isinstance(value, str):
         check_storable(value, path)
     elif value is not None:

@@ -6,8 +6,8 @@ the job's partition. A run is named after its job and its tick: `JOB@SCHEDULED_F
 
 from __future__ import annotations
 
+import os
 import re
-import secrets
 import time
 import uuid
 from typing import NamedTuple
@@ -37,10 +37,9 @@ def new_job_id() -> str:
 
     No code relies on the time in an id.
     """
-    millis = time.time_ns() // 1_000_000 & (1 << 48) - 1
-    high, low = divmod(secrets.randbits(74), 1 << 62)
-    digits = f"{millis:012x}7{high:03x}{2 << 62 | low:016x}"
-    return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
+    ms, random = f"{time.time_ns() // 1_000_000 & (1 << 48) - 1:012x}", os.urandom(10)
+    digits = random.hex()
+    return f"{ms[:8]}-{ms[8:]}-7{digits[2:5]}-{'89ab'[random[0] & 3]}{digits[5:8]}-{digits[8:]}"
 
 
 def partition_of(job_id: str) -> int:

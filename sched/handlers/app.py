@@ -36,7 +36,7 @@ from rota.sched.handlers.signature import (
     check_args,
     check_plain,
     conversion,
-    parameters,
+    parameters, quick_check,
     wants_context,
 )
 from rota.sched.model.job import Call
@@ -154,6 +154,7 @@ class Handler(Generic[P, R]):
         self._signature = parameters(function, name)
         self._conversion = conversion(function, self._signature, name)
         self.schema = args_schema(function, self._signature, self._conversion)
+        self._surely_valid = quick_check(self.schema)
         self._accepted = linked(self.schema)
         if limit is not None:
             _check_limit(limit, name, self._signature)
@@ -176,6 +177,8 @@ class Handler(Generic[P, R]):
         Takes the arguments of the function, without the context. Raises UsageError if they do not match the function's signature,
         or if JSON cannot express them.
         """
+        if not args and self._conversion is None and self._surely_valid(kwargs):
+            return Call(self.name, kwargs, self.queue)
         given = bind(self._signature, self.name, args, kwargs)
         values = given if self._conversion is None else self._conversion.dump(given)
         check_plain(self.function, self._signature, self.name, values)

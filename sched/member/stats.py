@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import threading
 import time
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, get_args
 
@@ -100,9 +101,13 @@ class Stats:
 
     def observe(self, lag: Lag, seconds: Iterable[float]) -> None:
         """Adds measured lags to their histogram."""
-        buckets = [bucket(each) for each in seconds]
+        values, first = sorted(seconds), 0
         with self._lock:
-            self._windows[0][lag].update(buckets)
+            while first < len(values):  # the lags of a batch fall into few buckets
+                number = bucket(values[first])
+                end = bisect_right(values, number, first, key=bucket)
+                self._windows[0][lag][number] += end - first
+                first = end
 
     def set(self, name: str, value: Any) -> None:
         """Sets a gauge to its current value."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from rota.sched.base.errors import Conflict
 from rota.sched.model.policy import NO_POLICY, Policy
@@ -34,12 +34,11 @@ class Call:
     queue: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class NewJob:
+class NewJob(NamedTuple):
     """A job to be stored.
 
     args: the arguments as JSON text.
-    request: a hash of the request. A repeated request has the same hash.
+    request: a hash of the request. A repeated request has the same hash. Empty if the job has neither a key nor a name.
     key, scope: make the submit idempotent for KEY_SECONDS.
     name: makes the submit idempotent for the lifetime of the job.
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and

@@ -101,7 +101,7 @@ class Policy:
     app: str | None = None
 
     def __bool__(self) -> bool:
-        return self != NO_POLICY
+        return self is not NO_POLICY and self != NO_POLICY
 
     def to_json(self) -> dict[str, Any]:
         """Returns the fields that are set. The store keeps this form, and `from_json` reads it."""
@@ -143,6 +143,8 @@ def policy(
     expect: Duration | None = None,
 ) -> Policy:
     """Creates a job's policy from the options of a submit. Raises UsageError for invalid values."""
+    if retry is timeout is expires is expect is None:
+        return NO_POLICY
     return Policy(
         _numbers(retry), positive(timeout, "timeout"), positive(expires, "expires"), positive(expect, "expect")
     )

@@ -104,9 +104,10 @@ def new_job(
     _check_conflict(on_conflict, key, when)
     args = args_text(call.args)
     own = policy(options.get("retry"), options.get("timeout"), options.get("expires"), options.get("expect"))
-    own = replace(own, app=app)
+    if app is not None:
+        own = replace(own, app=app)
     check_expect(own, when)
-    request = request_hash(call.handler, args, queue, tenant, when, own)
+    request = request_hash(call.handler, args, queue, tenant, when, own) if key or name else ""
     if isinstance(when, Once) and (trace := current()):  # the runs of a schedule begin traces of their own
         own = replace(own, trace=trace)
     return NewJob(
@@ -118,12 +119,22 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
     """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position."""
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"items is {quoted(items)}: give a list of handler.call(...)")
-    jobs = []
+    jobs: list[NewJob] = []
+    now, last = Once(), None
     for n, item in enumerate(items):
-        if not isinstance(item, Submission):
-            item = Submission(*item) if isinstance(item, tuple) and len(item) == 2 else Submission(item)  # noqa: PLW2901
+        options: Options = {}
+        if isinstance(item, Submission):
+            call, when, options = item.call, item.when, item.options
+        else:
+            call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, now)
+        # Most jobs differ from the one before only in their arguments. The other checks would take as long again.
+        same = (call.handler, call.queue, id(when), current()) if isinstance(call, Call) and not options else None
         try:
-            jobs.append(new_job(item.call, item.when, **item.options))
+            if same is not None and same == last:
+                jobs.append(NewJob(new_job_id(), *jobs[-1][1:3], args_text(call.args), *jobs[-1][4:]))
+            else:
+                jobs.append(new_job(call, when, **options))
+            last = same
         except UsageError as error:
             raise UsageError(f"item {n}: {error}") from None
     return jobs
@@ -200,10 +211,10 @@ def _check_identity(key: str | None, scope: str, name: str | None, when: When) -
 
 
 def _check_conflict(on_conflict: OnConflict, key: str | None, when: When) -> None:
-    if on_conflict not in get_args(OnConflict):
-        raise UsageError(f"on_conflict is {quoted(on_conflict)}: use {', '.join(get_args(OnConflict))}")
     if on_conflict == "refuse":
         return
+    if on_conflict not in get_args(OnConflict):
+        raise UsageError(f"on_conflict is {quoted(on_conflict)}: use {', '.join(get_args(OnConflict))}")
     if isinstance(when, Schedule):
         raise UsageError(
             f"on_conflict={on_conflict} is for jobs that run once: give the schedule a name, and change it with an update"

@@ -54,7 +54,7 @@ def test_equal_requests_have_the_same_hash_but_different_job_ids():
     ],
 )
 def test_different_requests_have_different_hashes(call, when, options):
-    assert new_job(call, when, **options).request != a_job().request
+    assert new_job(call, when, key="k", **options).request != a_job(key="k").request
 
 
 def test_the_order_of_arguments_does_not_change_the_request():
@@ -269,3 +269,12 @@ def test_a_commands_message_id_is_its_default_key_and_the_sender_is_the_keys_sco
 def test_a_message_that_is_not_a_valid_command_is_rejected_with_a_reason(body, properties, message):
     with pytest.raises(UsageError, match=message):
         commands.read(delivered(body, **properties))
+
+
+def test_jobs_of_a_batch_are_the_same_as_if_each_were_submitted_alone():
+    later, one, two = after(5), send.call("a"), send.call("b")
+    items = [Submission(one, key="k", tenant="t"), *(Submission(call) for call in (two, one, two))]
+    items += [Submission(one, later), Submission(two, later), Submission(two, later, queue="slow"), Submission(one, later)]
+    jobs = new_jobs(items)
+    assert [job[1:] for job in jobs] == [new_job(item.call, item.when, **item.options)[1:] for item in items]
+    assert len({job.id for job in jobs}) == len(items)

@@ -286,22 +286,19 @@ def _store(
 
 def _arrays(jobs: Sequence[NewJob], columns: Iterable[str], now: datetime | None = None) -> dict[str, Any]:
     """The array parameters for these columns of the jobs."""
-    own = [_own(job, now) for job in jobs]
-    arrays = {}
-    for name in columns:
-        values = [row[name] for row in own] if name in own[0] else [getattr(job, name) for job in jobs]
-        arrays[name] = _WRITTEN.get(name, sparse)(values)
-    return arrays
+    values: dict[str, Sequence[Any]] = dict(zip(NewJob._fields, zip(*jobs, strict=True), strict=True))
+    values.update(zip(_TIMING, zip(*[_timing(job, now) for job in jobs], strict=True), strict=True))
+    values["policy"] = [Jsonb(each.to_json()) if each else None for each in values["policy"]]
+    return {name: _WRITTEN.get(name, sparse)(values[name]) for name in columns}
 
 
-def _own(job: NewJob, now: datetime | None) -> dict[str, Any]:
-    """Columns that are not fields of a new job. `tick` is None if the store's clock sets it."""
-    when, policy = job.when, Jsonb(job.policy.to_json()) if job.policy else None
-    row = {"policy": policy, "delay": 0.0, "schedule": None, "due": None, "zone_data": None}
+_TIMING = ("recurring", "tick", "delay", "schedule", "due", "zone_data")
+
+
+def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
+    """The columns `_TIMING` of a job. `tick` is None if the store's clock sets it."""
+    when = job.when
     if isinstance(when, Once):
-        return row | {"recurring": False, "tick": when.at, "delay": when.after or 0.0}
-    if now is None:
-        return {"recurring": True}
-    first, due, mark = first_due(when, job.id, now)
-    own = {"schedule": Jsonb(when.to_json()), "tick": first, "due": due, "zone_data": mark}
-    return row | own | {"recurring": True}
+        return False, when.at, when.after or 0, None, None, None
+    first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)
+    return True, first, 0, Jsonb(when.to_json()), due, mark

@@ -27,13 +27,16 @@ def array(values: Iterable[object]) -> str:
 
 def quoted(values: Iterable[str]) -> str:
     """Like `array`, for any text."""
-    escaped = (value.replace("\\", "\\\\").replace('"', '\\"') for value in values)
-    return array(f'"{value}"' for value in escaped)
+    texts = list(values)
+    escaped = "\0".join(texts).replace("\\", "\\\\").replace('"', '\\"')
+    if escaped.count("\0") != len(texts) - 1:  # no text at all, or one with a NUL, which the driver has to reject
+        return f"{{{escaped}}}"
+    return '{"' + escaped.replace("\0", '","') + '"}'
 
 
 def sparse(values: Sequence[object]) -> list[object] | None:
     """An array parameter for values that are usually all None. `unnest` pads the shorter array with nulls."""
-    return None if all(value is None for value in values) else list(values)
+    return None if values.count(None) == len(values) else list(values)
 
 
 REMEMBER = f"""insert into rota.key (scope, key, job_id, request, until)

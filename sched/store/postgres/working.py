@@ -295,21 +295,22 @@ def _standings(keys: list[RunKey]) -> Steps[tuple[dict[RunKey, Standing], list[R
 
 
 def _keys(keys: Collection[RunKey]) -> dict[str, Any]:
-    return {"ids": array(key.job_id for key in keys), "ticks": array(key.scheduled_for for key in keys)}
+    return {"ids": array([key.job_id for key in keys]), "ticks": array([key.scheduled_for for key in keys])}
 
 
 def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
-    return {**_keys([key for key, _ in refs]), "dispatches": array(dispatch for _, dispatch in refs)}
+    return {**_keys([key for key, _ in refs]), "dispatches": array([dispatch for _, dispatch in refs])}
 
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
+    keys, fences, kinds, reasons, results, errors, seconds, redispatch, _ = zip(*ends, strict=True)
     return {
-        **_keys([e.key for e in ends]),
-        "fences": array(e.fence for e in ends),
-        "kinds": array(e.kind for e in ends),
-        "reasons": sparse([e.reason for e in ends]),
-        "results": sparse([e.result for e in ends]),
-        "errors": sparse([e.error for e in ends]),
-        "seconds": array(e.seconds for e in ends),
-        "redispatch": array(e.redispatch for e in ends),
+        **_keys(keys),
+        "fences": array(fences),
+        "kinds": array(kinds),
+        "reasons": sparse(reasons),
+        "results": sparse(results),
+        "errors": sparse(errors),
+        "seconds": array(seconds),
+        "redispatch": array(redispatch),
     }
