@@ -63,7 +63,8 @@ SERVER_SETTINGS = (
 # which the first one has already read.
 WORK_LEFT = """
 select exists(select from rota.run) or exists(select from generate_series(0, 63) part cross join rota.queue q cross join lateral (
-  select from rota.job j where j.part = part::smallint and j.queue = q.name and not j.paused and j.next_run_at <= now() limit 1) d)
+  select from rota.job j where j.part = part::smallint and j.queue = q.name and j.schedule is null and not j.paused
+    and j.next_run_at <= now() order by j.next_run_at limit 1) d)
 """
 LIBRARIES = ("psycopg", "pika", "sqlalchemy")
 
@@ -287,7 +288,7 @@ def _management() -> Management:
 
 
 @contextmanager
-def own_postgres(**settings: str) -> Iterator[Postgres]:
+def own_postgres(name: str = "bench-postgres", /, **settings: str) -> Iterator[Postgres]:
     """Start a separate Postgres with pg_stat_statements, and remove it at the end."""
     defaults = {
         "shared_preload_libraries": "pg_stat_statements",
@@ -295,7 +296,7 @@ def own_postgres(**settings: str) -> Iterator[Postgres]:
         "pg_stat_statements.max": "2000",
         "compute_query_id": "on",
     }
-    server = Postgres(ROOT / ".rota" / "bench-postgres", settings={**defaults, **settings})
+    server = Postgres(ROOT / ".rota" / name, settings={**defaults, **settings})
     server.destroy()
     server.start()
     try:

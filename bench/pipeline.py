@@ -4,6 +4,8 @@
 - drained: workers alone run jobs that are already published
 - end_to_end: a scheduler and workers run together, from the first claim to the last finish
 
+The floor runs twice: with one run in each message, and `bundled` with 50.
+
 For Rota, all times come from its tables, and therefore from the store's clock. The floor reports `fired` and `drained` itself.
 Its `end_to_end` is read from its history in the same way as Rota's, so neither includes the start of processes.
 
@@ -18,9 +20,9 @@ from __future__ import annotations
 import json
 import sys
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from itertools import product
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pika
 import psycopg
@@ -31,19 +33,20 @@ from rota.sched.broker.topology import work_queue
 if TYPE_CHECKING:
     import argparse
 
-FLOOR = ROOT / "bench" / "floor" / "floor.py"
+FLOOR = ROOT / "bench" / "floor"
 FLOOR_SPAN = "select count(*) / extract(epoch from max(finished_at) - min(claimed_at))::float8 from history"
 FIRST_CLAIM = "select extract(epoch from min(claimed_at))::float8 from rota.run"
+UNCLAIMED = "select id from rota.job order by id desc limit 1"
 NOW = "select extract(epoch from clock_timestamp())::float8"
 RATE = "select count(*) / extract(epoch from max(ended_at) - min({since}))::float8 from rota.history"
 CALLS = {"sync": noop.call, "async": anoop.call}
 PHASES = ("fired", "drained", "end_to_end")
 
 
-def floor(options: argparse.Namespace) -> dict[str, float]:
-    """Return the floor's jobs per second. It gets a separate database, because it drops its tables."""
+def floor(options: argparse.Namespace, program: str) -> dict[str, float]:
+    """Return a floor's jobs per second. It gets a separate database, because it drops its tables."""
     with new_urls(name=f"{NAME}_floor") as (store, broker):
-        command = [sys.executable, str(FLOOR), "--pg", store, "--amqp", broker, "--jobs", str(options.jobs)]
+        command = [sys.executable, str(FLOOR / program), "--pg", store, "--amqp", broker, "--jobs", str(options.jobs)]
         command += ["--batch", str(options.batch)]
         figures: dict[str, float] = json.loads(output(command))
         with psycopg.connect(store) as db:
@@ -83,9 +86,16 @@ class Product:
 
     def _fired(self) -> float:
         """Measure from the first claim until the broker has all jobs."""
-        with closing(ReadyMessages(self.bench.broker)) as depth:
-            self.bench.wait("the last publish", lambda: depth.ready() >= self.jobs, 0.02)
-        return float(self.jobs / (self.bench.value(NOW) - self.bench.value(FIRST_CLAIM)))
+        self.bench.wait("the last claim", lambda: not self.bench.value(UNCLAIMED), 0.02)
+        with pika.BlockingConnection(pika.URLParameters(self.bench.broker)) as connection:
+            channel, messages, still = connection.channel(), -1, 0
+            while still < 25:  # the number of bundles is unknown, so wait until no more arrive
+                count = channel.queue_declare(work_queue(QUEUE), passive=True).method.message_count
+                if count != messages:
+                    messages, still, last = count, 0, self.bench.value(NOW)
+                still += 1
+                time.sleep(0.02)
+        return float(self.jobs / (last - self.bench.value(FIRST_CLAIM)))
 
     def _drained(self) -> float:
         """Measure from the first begin to the last finish."""
@@ -101,28 +111,6 @@ class Product:
     def _ended(self) -> None:
         self.bench.wait_idle()
         time.sleep(0.5)  # for the last acknowledgements
-
-
-class ReadyMessages:
-    """Counts the ready messages in the work queue with a passive declare, which is exact and takes a third of a millisecond."""
-
-    def __init__(self, broker: str) -> None:
-        self._connection = pika.BlockingConnection(pika.URLParameters(broker))
-        self._channel: Any = None
-
-    def ready(self) -> int:
-        """Return the number of ready messages, or 0 before the scheduler has declared the queue."""
-        try:
-            self._channel = self._channel or self._connection.channel()
-            declared = self._channel.queue_declare(work_queue(QUEUE), passive=True)
-        except pika.exceptions.ChannelClosedByBroker:
-            self._channel = None
-            return 0
-        return int(declared.method.message_count)
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._connection.close()
 
 
 def main() -> None:
@@ -147,14 +135,15 @@ def measure(options: argparse.Namespace) -> None:
     figures: dict[tuple[str, int], list[tuple[dict[str, float], dict[str, float]]]] = {}
     for _ in rounds(options, report):
         for kind, workers in product(CALLS, options.workers):
-            reference = floor(options)
+            reference = floor(options, "floor.py")
+            reference |= {f"bundled_{name}": rate for name, rate in floor(options, "bundle.py").items()}
             report.log(f"floor {reference}")
             with open_bench() as bench:
                 figures.setdefault((kind, workers), []).append(
                     (reference, Product(bench, options, kind, workers).measure())
                 )
             report.log(f"{kind}, {workers} workers: {figures[kind, workers][-1][1]}")
-    for phase in (*PHASES, "end_to_end_own"):
+    for phase in (*PHASES, "end_to_end_own", *(f"bundled_{phase}" for phase in PHASES)):
         report.add("floor, jobs/s", phase=phase, per_s=spread(f[phase] for pairs in figures.values() for f, _ in pairs))
     for (kind, workers), pairs in figures.items():
         for phase in PHASES:
@@ -165,6 +154,7 @@ def measure(options: argparse.Namespace) -> None:
                 phase=phase,
                 per_s=spread(p[phase] for _, p in pairs),
                 of_floor=spread((p[phase] / f[phase] for f, p in pairs), 3),
+                of_bundled=spread((p[phase] / f[f"bundled_{phase}"] for f, p in pairs), 3),
             )
     report.show()
 

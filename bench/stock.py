@@ -32,6 +32,13 @@ select id, {_PART}, {_QUEUE}, due, due, 'noop', '{{"a": 1, "b": "hello"}}', now(
 from (select {_ID} as id, n, clock_timestamp() + make_interval(secs => %(soonest)s + %(spread)s * random()) as due
   from generate_series(1, %(rows)s) n) x
 """
+_FAR_AHEAD = """
+insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, args, created_at)
+select encode(prefix || int8send(n), 'hex')::uuid, n & 63, 'q' || (n >> 6 & 3), due, due, 'noop', '{"a": 1, "b": "hello"}', now()
+from (select int8send((extract(epoch from now()) * 1000)::bigint << 16) as prefix offset 0) p,
+  (select n, now() + interval '744 hours' + n * interval '0.1 s' as due
+   from (select generate_series(%(first)s::bigint, %(last)s) n) g) x
+"""
 _IN_ORDER = " order by 2, 3, 4"
 _ENDED = f"""
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, queue, handler, args, attempt, losses, fence, owner,
@@ -66,6 +73,16 @@ def store(db: psycopg.Connection, jobs: int, *, due: bool, progress: Callable[[s
         progress(f"{last:,} of {jobs:,} jobs stored")
     db.execute("insert into rota.queue (name) select unnest(%s::text[]) on conflict do nothing", [queue_names()])
     db.execute("vacuum analyze rota.job")
+
+
+def store_far_ahead(db: psycopg.Connection, jobs: int, progress: Callable[[str], object]) -> None:
+    """Store one-off jobs that are due in a month or later, ten a second.
+
+    Their ids and times ascend, so they are appended to both indexes. That is several times as fast as `store`.
+    """
+    for first, last in _pieces(jobs):
+        db.execute(_FAR_AHEAD, {"first": first, "last": last})
+        progress(f"{last:,} of {jobs:,} jobs stored")
 
 
 def feed(db: psycopg.Connection, jobs: int) -> None:

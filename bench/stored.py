@@ -7,8 +7,10 @@ only the number of jobs differs.
 `of_first` is the ratio of the buffers to those of the smallest size. `without_depth` is the same ratio without the effect of a
 deeper primary key index: each claimed job is looked up there once, which costs a buffer for each additional level.
 
+With the most jobs stored, and again with none, a scheduler and a worker then run 100 new jobs a second to show their lateness.
+
     make bench BENCH=stored
-    make bench BENCH="stored --large"      also with a hundred million jobs: about 30 GB and an hour
+    make bench BENCH="stored --large"      also with a hundred million jobs: about 30 GB
 """
 
 from __future__ import annotations
@@ -17,11 +19,11 @@ import time
 from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
-from common import Bench, Report, Size, open_bench, own_postgres, parse
+from common import Bench, Report, Size, live_work, open_bench, own_postgres, parse
 from rota.sched.store.postgres.store import PostgresStore
 from rota.sched.store.values import NewMember
 from statements import Counted, Statements
-from stock import store
+from stock import store, store_far_ahead
 
 if TYPE_CHECKING:
     import argparse
@@ -29,6 +31,10 @@ if TYPE_CHECKING:
 DEPTH = "select level from bt_metap(%s)"
 INDEXES = ("job_due", "job_pkey")
 SIZE = "select pg_total_relation_size('rota.job') / 1e6"
+LATENESS = """
+select count(*), percentile_cont(array[0.5, 0.99, 1]) within group (order by extract(epoch from begun_at - due_at) * 1000)
+from rota.history where handler = 'live'
+"""
 
 
 class Claims:
@@ -38,6 +44,14 @@ class Claims:
         self._store = PostgresStore(bench.store)
         self._link = self._store.link("bench")
         self._batch = batch
+        self.join()
+
+    def leave(self) -> None:
+        """Leave all partitions to a real scheduler."""
+        self._link.run(self._store.leave(self._member))
+
+    def join(self) -> None:
+        """Become a scheduler."""
         self._member = self._link.run(self._store.join(NewMember("scheduler", "bench", 0, "bench")))
         self.restart()
 
@@ -81,6 +95,20 @@ def measure(bench: Bench, statements: Statements, claims: Claims, jobs: int) -> 
     }
 
 
+def lateness(bench: Bench, seconds: float) -> dict[str, float]:
+    """Return the time from the submit of a job to its start, at 100 jobs a second."""
+    bench.db.execute("truncate rota.run, rota.history")
+    bench.db.execute("checkpoint")
+    with bench.member("scheduler"), bench.member("worker"):
+        bench.submit(1)
+        bench.wait("the first job", lambda: bench.value("select count(*) from rota.history"))
+        with live_work(bench.store, 100):
+            time.sleep(seconds)
+        time.sleep(2)
+    runs, (p50, p99, most) = bench.db.execute(LATENESS).fetchall()[0]
+    return {"runs": runs, "p50_ms": round(p50, 1), "p99_ms": round(p99, 1), "max_ms": round(most, 1)}
+
+
 def main() -> None:
     """Measure both series on a separate Postgres."""
     options = parse(
@@ -94,6 +122,7 @@ def main() -> None:
         backlog=Size((1_000, 10_000, 100_000, 1_000_000), (1_000, 100_000, 1_000_000), (1_000, 20_000), "due jobs"),
         claim=Size(10_000, 10_000, 2_000, "jobs to claim in each measurement"),
         batch=Size(500, 500, 500, "jobs per claim"),
+        seconds=Size(20.0, 5.0, 1.0, "duration of each measurement of lateness"),
         large=Size(False, False, False, "also measure with a hundred million jobs stored"),
     )
     if options.large:
@@ -112,12 +141,20 @@ def series(report: Report, options: argparse.Namespace, bench: Bench, statements
     first: dict[str, Any] = {}
     before = 0
     for stored in sorted(options.stored):
-        store(bench.db, stored - before, due=False, progress=report.log)
+        if stored > 10_000_000:
+            store_far_ahead(bench.db, stored - before, report.log)
+        else:
+            store(bench.db, stored - before, due=False, progress=report.log)
         before = stored
         store(bench.db, options.claim, due=True)
         found = measure(bench, statements, claims, options.claim)
         first = first or found
         report.add("jobs stored for later", stored=stored, **found, **ratios(found, first))
+    claims.leave()
+    for stored in (before, 0):
+        report.add("lateness", stored=stored, **lateness(bench, options.seconds))
+        bench.db.execute("truncate rota.job")
+    claims.join()
     first = {}
     for backlog in sorted(options.backlog):
         bench.db.execute("truncate rota.job")

@@ -36,7 +36,8 @@ from rota.sched.handlers.signature import (
     check_args,
     check_plain,
     conversion,
-    parameters, quick_check,
+    parameters,
+    quick_check,
     wants_context,
 )
 from rota.sched.model.job import Call

@@ -274,7 +274,12 @@ def test_a_message_that_is_not_a_valid_command_is_rejected_with_a_reason(body, p
 def test_jobs_of_a_batch_are_the_same_as_if_each_were_submitted_alone():
     later, one, two = after(5), send.call("a"), send.call("b")
     items = [Submission(one, key="k", tenant="t"), *(Submission(call) for call in (two, one, two))]
-    items += [Submission(one, later), Submission(two, later), Submission(two, later, queue="slow"), Submission(one, later)]
+    items += [
+        Submission(one, later),
+        Submission(two, later),
+        Submission(two, later, queue="slow"),
+        Submission(one, later),
+    ]
     jobs = new_jobs(items)
     assert [job[1:] for job in jobs] == [new_job(item.call, item.when, **item.options)[1:] for item in items]
     assert len({job.id for job in jobs}) == len(items)
