@@ -13,7 +13,7 @@ from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
 from rota.sched.model.limits import SetLimit
 from rota.sched.model.run import End
 from rota.sched.store.postgres import duties as sweeping
-from rota.sched.store.postgres import reading, scheduling, timekeeping, turns, working
+from rota.sched.store.postgres import queues, reading, scheduling, timekeeping, turns, working
 from rota.sched.store.postgres.scheduling import CLAIM, POLL, READY
 from rota.sched.store.postgres.session import Session
 from rota.sched.store.postgres.text import HELD, array
@@ -140,6 +140,37 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
 
     for plan in (claim, idle, begin, finish, back, ready, poll, zones):
         assert not plan.scanned_whole() & {"job", "run"}
+
+
+def test_a_poll_reads_no_jobs_and_runs_that_are_due_much_later(house):
+    member = house.join()
+    house.sql("insert into rota.queue (name) values ('mail')")
+    house.sql(JOBS, "mail", 100_000, 5_000)
+    house.sql(RUNS, 1_000)
+    house.sql("update rota.run set ready_at = now() + interval '1 day' where state = 'waiting'")
+    house.sql("analyze rota.job, rota.run")
+    poll, _ = _plans_of_a_claim(house, member)
+    read = {n["Index Name"]: n["Actual Rows"] for n in poll.nodes() if "Index Name" in n}
+    assert (read["job_due"], read["run_ready"]) == (0, 0)
+
+
+def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(house):
+    house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
+    house.sql(JOBS, "mail", 100_000, 20_000)
+    house.sql("analyze rota.job")
+    plan = Plan(house, _alone(queues.UNUSED))
+    assert "job" not in plan.scanned_whole()
+    assert plan.buffers < 5 * PARTITIONS  # one index lookup for each lane
+
+
+@pytest.mark.parametrize(
+    "state", ["schedule = null", "schedule = '{}'", "schedule = '{}', held = true", "paused = true"]
+)
+def test_a_job_in_any_index_keeps_its_queue(house, state):
+    house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
+    house.sql(JOBS, "mail", 100_000, 1)
+    house.sql(f"update rota.job set {state}")
+    assert {name for (name,) in house.sql(queues.UNUSED)} & {"mail", "unused"} == {"unused"}
 
 
 def test_statistics_of_an_empty_store_cause_no_full_scans(house):

@@ -295,7 +295,7 @@ def driving(connection: Any, steps: Steps[T]) -> Work[T]:
         query = next(steps)
         while True:
             cursor = yield connection.execute(query.sql, query.params)
-            query = steps.send((yield cursor.fetchall()) if cursor.description else [])
+            query = steps.send((yield cursor.fetchall()) if cursor.rownumber is not None else [])
     except StopIteration as done:
         value: T = done.value
         return value

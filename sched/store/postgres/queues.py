@@ -21,7 +21,10 @@ SERVED = "interval '7 days'"
 
 
 def _unused(which: str) -> str:
-    """SQL for queues without jobs, runs and workers. Runs have no index by queue, so they are read last, and only if needed."""
+    """SQL for queues without jobs, runs and workers.
+
+    Each condition on jobs matches a partial index. Runs have no index by queue, so they are read last, and only if needed.
+    """
     return f"""
 with idle as materialized (
   select q.name from rota.queue q
@@ -29,9 +32,11 @@ with idle as materialized (
     and (select 1 from rota.served s where s.queue = q.name and s.seen_at > clock_timestamp() - {SERVED} limit 1) is null
     and (select 1 from rota.dead d where d.queue = q.name limit 1) is null
     and (select 1 from rota.job j where j.queue = q.name and j.paused limit 1) is null
+    and (select 1 from rota.job j where j.queue = q.name and j.held limit 1) is null
+    and (select 1 from rota.job j where j.queue = q.name and j.schedule is not null and not (j.paused or j.held) limit 1) is null
     and not exists (
       select from generate_series(0, {PARTITIONS - 1}) p(part) cross join lateral (
-        select from rota.job j where j.part = p.part and j.queue = q.name and not j.paused limit 1) due)
+        select from rota.job j where j.part = p.part and j.queue = q.name and j.schedule is null and not j.paused limit 1) due)
 ),
 unused as (select name from idle where name not in (select r.queue from rota.run r))"""
 

@@ -68,6 +68,9 @@ _LANES = "unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestampt
 _SINCE = "case when {0} <= now() then greatest({0}, '0001-01-02') end"
 """SQL for the time when a lane's first row became due, or null if it is not due. Python's dates start in year 1."""
 
+_SOON = "(select now() + interval '1 min')"
+"""SQL for the end of the time that a poll reads. Without an end, Postgres compares a whole index page in each lane."""
+
 POLL = f"""
 with me as materialized (select id from rota.member where id = %(member)s and state = 'live'),
 head as materialized (
@@ -76,11 +79,12 @@ head as materialized (
     lane(part, queue, low, ready_low)
   left join lateral (
     select j.next_run_at as at from rota.job j
-    where j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused and j.next_run_at >= lane.low
+    where j.part = lane.part and j.queue = lane.queue and j.next_run_at < {_SOON}
+      and j.schedule is null and not j.paused and j.next_run_at >= lane.low
     order by j.next_run_at limit 1) j on true
   left join lateral (
     select r.ready_at as at from rota.run r
-    where r.part = lane.part and r.queue = lane.queue and r.ready_at >= lane.ready_low
+    where r.part = lane.part and r.queue = lane.queue and r.ready_at < {_SOON} and r.ready_at >= lane.ready_low
     order by r.ready_at limit 1) r on true
 ),
 schedule as materialized (
@@ -366,8 +370,6 @@ def _columns(lanes: tuple[Lane, ...]) -> tuple[tuple[int, ...], tuple[str, ...]]
 
 
 def _times(lows: Sequence[datetime]) -> str:
-    """Low watermarks as an array parameter. Most are the same object, so each is formatted once. START becomes `-infinity`."""
-    texts = {
-        key: low.isoformat() if low > START else "-infinity" for key, low in {id(low): low for low in lows}.items()
-    }
-    return array([texts[id(low)] for low in lows])
+    """Low watermarks as an array parameter. Most are equal, so each is formatted once. START becomes `-infinity`."""
+    texts = {low: low.isoformat() if low > START else "-infinity" for low in set(lows)}
+    return array(map(texts.__getitem__, lows))
