@@ -20,7 +20,21 @@ from contextlib import suppress
 
 from common import ROOT, end, exit_on_sigterm, show
 
-BENCHES = ("pipeline", "stores", "cost", "idle", "lateness", "stored", "churn", "history", "redrive", "limits", "peers")
+BENCHES = (
+    "pipeline",
+    "stores",
+    "cost",
+    "idle",
+    "lateness",
+    "stored",
+    "churn",
+    "history",
+    "redrive",
+    "limits",
+    "balance",
+    "shards",
+    "peers",
+)
 MINUTES = 30.0
 """Time limit for each benchmark."""
 

@@ -123,7 +123,10 @@ due as materialized (
     order by j.next_run_at limit %(per_lane)s for update skip locked) d
   limit %(limit)s
 ),
-gone as (delete from rota.job j using due x where {SAME_JOB} returning j.*),
+gone as (
+  delete from rota.job j using due x where {SAME_JOB}
+  returning j.id, scheduled_for, part, queue, handler, tenant, submitter, args, policy, next_run_at
+),
 live as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, queue, handler, tenant, submitter, args, policy,
     due_at, claimed_at, expires_at, limits, ready_at)
@@ -132,7 +135,7 @@ live as (
     next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null then {HELD} end
   from (select *, {gates("gone", "id", "false")} as limits from gone offset 0) x
   on conflict do nothing
-  returning *
+  returning due_at, dispatch, job_id, scheduled_for, queue, handler, tenant
 )
 select now(), due_at, {DISPATCH} from me left join live on true
 """
