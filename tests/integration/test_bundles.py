@@ -6,7 +6,6 @@ from pathlib import Path
 import pika
 import pytest
 from rota import Client, Submission
-from rota.sched.broker.topology import DEAD
 from rota.sched.broker.work import decode
 from rota.sched.model.job import Call
 
@@ -48,8 +47,7 @@ def publish(fleet, jobs, expected=1):
     """Submits jobs and waits until a scheduler has published them in `expected` messages."""
     with Client.open(fleet.store) as client:
         refs = client.submit_many(jobs)
-    if not fleet.members:
-        fleet.start("scheduler")
+    fleet.start("scheduler")
     confirmed = "select max(watermark) > 0 and not exists (select from rota.job) from rota.member"
     fleet.until("the confirms", lambda: fleet.value(confirmed))
     fleet.until(f"{expected} messages", lambda: messages(fleet) == expected)
@@ -100,18 +98,6 @@ def test_workers_share_the_long_runs_of_a_bundle_and_a_drain_hands_them_back(fle
     third = fleet.start("worker", "--concurrency", "4")
     fleet.until("all runs on the third worker", lambda: fleet.running_on(third) == 4)
     assert fleet.value("select max(attempt) from rota.run") == 1
-
-
-def test_all_runs_of_a_dead_lettered_bundle_are_published_again(fleet):
-    fleet.env["ROTA_RECONCILE_AFTER"] = "1h"
-    publish(fleet, calls(*["returns"] * 3))
-    with channel_of(fleet) as channel:
-        channel.confirm_delivery()
-        body = channel.basic_get(QUEUE, auto_ack=True)[2]
-        assert len(decode(body)) == 3
-        channel.basic_publish("", DEAD, body, pika.BasicProperties(headers={"x-death": [{"reason": "expired"}]}))
-    fleet.start("worker")
-    assert ends(fleet) == {"returns": [["succeeded", 1]] * 3}
 
 
 def test_a_backlog_travels_in_bundles_until_workers_report_long_runs(fleet):

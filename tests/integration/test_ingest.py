@@ -529,6 +529,14 @@ async def test_a_run_is_dispatched_again_if_the_broker_dead_lettered_its_message
         assert rows(store_url, rows_ready) == [(ready,)]
 
 
+async def test_each_run_of_a_dead_lettered_bundle_is_dispatched_again(store, store_url, broker_url, service):
+    d = await a_waiting_run(store, store_url)
+    async with scheduler(store_url, broker_url) as (_, collector, consumer):
+        dead_letter(service, encode(d._replace(dispatch=d.dispatch + 1), d), "expired")
+        await until(lambda: collector.received == 1 and consumer.held == 0, "settled")
+        assert rows(store_url, "select count(*) from rota.run where ready_at is not null") == [(1,)]
+
+
 async def test_a_dead_letter_that_cannot_be_read_is_parked(store, store_url, broker_url, service):
     async with scheduler(store_url, broker_url):
         dead_letter(service, b"what?", "expired")

@@ -374,7 +374,7 @@ MUTATIONS = (
         "collector-repairs-one-run",
         "the other runs of a dead-lettered bundle have no message",
         (Edit(COLLECTOR, "for work in runs]", "for work in runs[:1]]"),),
-        ("tests/integration/test_bundles.py::test_all_runs_of_a_dead_lettered_bundle_are_published_again",),
+        (INGEST + "test_each_run_of_a_dead_lettered_bundle_is_dispatched_again",),
     ),
     # Rule 7: the reconciler.
     Mutation(

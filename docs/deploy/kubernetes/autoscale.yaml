@@ -12,7 +12,7 @@ spec:
       metricType: AverageValue
       metadata:
         serverAddress: http://prometheus.monitoring:9090
-        # Runs that wait for a worker of this queue, and runs that are running.
+        # Runs that wait for a worker of this queue, and runs that are running. A bundle of short runs counts as one.
         query: >-
           sum(avg_over_time(rota_queue_ready{queue="billing"}[1m]))
           + sum(avg_over_time(rota_running{kind="worker"}[1m]))
