@@ -54,6 +54,8 @@ def events(
         raise UsageError("give only one of --on, --off and --follow, and --queue and --handler only with --follow")
     with common.client(store) as client:
         view = client.run(client.store.events())
+        if not view.types:
+            raise Refused("this store has no events: use PostgreSQL, MariaDB or SQLite")
         if unknown := [name for name in types or [] if name not in view.types]:
             raise UsageError(f"event {unknown[0]!r}: use one of {', '.join(view.types)}")
         states = {name: state for name, state in view.types.items() if name in (types or view.types)}

@@ -1,5 +1,8 @@
 """The store's interface: one protocol for each role, and `Store`, which combines them.
 
+A store starts from `BaseStore` (base.py). That class has the calls that are the same in every store, and defaults for the
+capabilities that a store need not have (optional.py).
+
 Each method is one transaction. It returns a `Transaction`, which does nothing until a link runs it and then takes effect as a
 whole or not at all. Writes that must be atomic therefore share a method. Methods take and return batches. All times come from
 the store's clock.
@@ -18,11 +21,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from rota.sched.store.optional import Events, Notifications, SqlConnections
+
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
-    from contextlib import AbstractContextManager
 
-    import sqlalchemy as sa
     from rota.sched.base.errors import Refused
     from rota.sched.base.ids import RunKey
     from rota.sched.model.access import Right
@@ -34,9 +37,8 @@ if TYPE_CHECKING:
     from rota.sched.model.run import Begins, End, Standing
     from rota.sched.store.status import StatusView
     from rota.sched.store.transaction import Transaction
-    from rota.sched.store.values import Claimed, Event, EventView, Fired, NewMember, Swept
+    from rota.sched.store.values import Claimed, Fired, NewMember, Swept
     from rota.sched.store.views import Check, Filter, JobView, Page, Row, RowKind
-    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
 
@@ -138,13 +140,6 @@ class Scheduling(Protocol):
     def fire(self, member: int, limit: int) -> Transaction[Fired]:
         """Advances due schedules: their ticks become runs or are skipped. Also starts held runs whose limits have room."""
 
-    async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
-        """Listens for notifications until the task is cancelled. Returns at once if the store has none.
-
-        Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
-        running runs should stop.
-        """
-
 
 class Working(Protocol):
     """From begin to end. Every write is fenced."""
@@ -243,19 +238,6 @@ class Duties(Protocol):
         """
 
 
-class Events(Protocol):
-    """Events for other services. Each is stored in the transaction of the change that it reports, and waits to be published."""
-
-    def events(self, switch: Mapping[str, bool] | None = None) -> Transaction[EventView]:
-        """Switches types of events on or off. Returns the state of each type, and how many events wait."""
-
-    def next_events(self, member: int, published: Sequence[int] = ()) -> Transaction[list[Event]]:
-        """Deletes `published` events, given by number, and returns the next ones, the oldest first.
-
-        One scheduler publishes all events. For the others, this returns none.
-        """
-
-
 class Reading(Protocol):
     """Lists and summaries for people and scripts. No method locks rows or counts a large table."""
 
@@ -279,12 +261,21 @@ class Reading(Protocol):
         """
 
 
-class Store(Requests, DeadSet, Scheduling, Working, Membership, Names, Duties, Events, Reading, Protocol):
+class Store(
+    Requests,
+    DeadSet,
+    Scheduling,
+    Working,
+    Membership,
+    Names,
+    Duties,
+    Reading,
+    Notifications,
+    Events,
+    SqlConnections,
+    Protocol,
+):
     """All roles, the links that run their transactions, and schema migrations."""
-
-    @property
-    def url(self) -> str:
-        """The URL with its password. Pass it only to the driver."""
 
     @property
     def masked_url(self) -> str:
@@ -295,36 +286,6 @@ class Store(Requests, DeadSet, Scheduling, Working, Membership, Names, Duties, E
 
     def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
         """The asyncio twin of `link`."""
-
-    def engine(self, purpose: str, size: int) -> sa.Engine:
-        """A pool of `size` connections for the transactions of handlers."""
-
-    def async_engine(self, purpose: str, size: int) -> AsyncEngine:
-        """The asyncio twin of `engine`."""
-
-    def run_on(self, connection: object, txn: Transaction[T]) -> T:
-        """Runs a transaction inside the caller's open transaction, and commits nothing.
-
-        If it fails, the caller's transaction is unchanged and can continue. Raises UsageError if the store does not support
-        this kind of connection.
-        """
-
-    async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
-        """The asyncio twin of `run_on`."""
-
-    def drive(self, connection: sa.Connection, txn: Transaction[T]) -> T:
-        """Runs a transaction's statements inside the transaction that is open on `connection`."""
-
-    async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
-        """The asyncio twin of `drive`."""
-
-    def outages(
-        self, connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
-    ) -> AbstractContextManager[None]:
-        """Raises Unreachable if an error in the block was caused by an outage of the store.
-
-        Also checks `error`, which was raised earlier, inside the transaction that is open on `connection`.
-        """
 
     def migrate(self) -> str:
         """Upgrades the schema and returns its version. Idempotent, and safe to run on many hosts at once."""

@@ -77,7 +77,7 @@ class Swept:
 
 
 ALWAYS_ON = ("run.dead", "job.overdue")
-"""Events that are rare enough to be always on. Each store adds them in the transaction of the change."""
+"""Events that are rare enough to be always on. A store with events adds them in the transaction of the change."""
 
 
 class Event(NamedTuple):

@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
-from rota.sched.store.changing import Paused, StoredJob, carry_out
+from rota.sched.store.changing import Paused, StoredJob
 from rota.sched.store.postgres.access import may, rights_of
 from rota.sched.store.postgres.firing import ADVANCE, arrays, cancel_replaced
 from rota.sched.store.postgres.submission import SubmissionStatements
 from rota.sched.store.postgres.text import ASLEEP_UNTIL, WAKE_CHANNEL, late, tick
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
     from rota.sched.model.access import Sender
-    from rota.sched.model.edits import Change
     from rota.sched.model.planning import TickPlan
-
-T = TypeVar("T")
 
 # This waits for a claim that has locked the row. Later claims skip the row.
 LOCK = f"""
@@ -87,12 +84,6 @@ QUEUE = {"table": "queue", "key": "name", "due": ""}
 
 class ChangingStatements(SubmissionStatements):
     """Users' changes to jobs, runs and queues."""
-
-    @transaction()
-    def change(self, target: str, change: Change[T]) -> Steps[T]:
-        """Applies a change to the job, run or queue `target`."""
-        answer: T = yield from carry_out(self, target, change)
-        return answer
 
     @staticmethod
     def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:

@@ -68,11 +68,6 @@ class NameStatements(TurnStatements):
         names = {h.name for h in handlers}
         return [clash for clash in (yield from current_clashes()) if clash.handler in names]
 
-    @transaction()
-    def handlers(self, names: Sequence[str] | None = None) -> Steps[dict[str, HandlerRow]]:
-        """Looks announced handlers up by short or full name. Returns the latest announcement of a short name."""
-        return (yield from self.known_handlers(names))
-
     @staticmethod
     def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
         wanted = None if names is None else [split_handler(name)[1] for name in names]

@@ -1,4 +1,4 @@
-"""Lists, the details of a job, and the status. None of these statements counts a large table."""
+"""Lists and the status. None of these statements counts a large table."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
-from rota.sched.base.ids import PARTITIONS, short
+from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.states import STATES
 from rota.sched.store.finding import find_job
-from rota.sched.store.limiting import add_waits, limits_in_use
+from rota.sched.store.limiting import limits_in_use
 from rota.sched.store.postgres.access import AccessStatements
 from rota.sched.store.postgres.days import DAY, TABLES
 from rota.sched.store.postgres.lanes import share
@@ -21,7 +21,7 @@ from rota.sched.store.postgres.recent import latest, searched_since
 from rota.sched.store.postgres.text import ALIVE, CAUSE, HELD, OF_HANDLER, array, quoted, tick
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
-from rota.sched.store.views import COLUMNS, Filter, JobView, Page, Row, RowKind, causes
+from rota.sched.store.views import COLUMNS, Filter, Page, Row, RowKind, causes
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -160,7 +160,7 @@ select to_regclass(%(table)s) is not null,
 
 
 class ReadingStatements(AccessStatements):
-    """Lists, the details of a job, and the status. Nothing here writes."""
+    """Lists and the status. Nothing here writes."""
 
     @transaction()
     def find(self, kind: RowKind, which: Filter) -> Steps[Page]:
@@ -182,20 +182,9 @@ class ReadingStatements(AccessStatements):
             which = replace(which, since=since)
         return Page((yield from _list(kind, which)), since=None if since is None else rfc3339(since))
 
-    @transaction()
-    def show(self, job: str, tick: str | None = None, past: int = 20) -> Steps[JobView]:
-        """Everything about a job, or about its run `tick`, with at most `past` rows of history. Raises NotFound."""
-        job_id = yield from find_job(self, job)
-        which = Filter(job=job_id, tick=tick, limit=None)
-        jobs = yield from _list("job", which)
-        runs = yield from _list("run", which)
-        dead = yield from _list("dead", which)
-        history = yield from _list("history", replace(which, limit=past))
-        yield from add_waits(self, runs)
-        if tick and not (jobs or runs or dead or history):
-            name = short(job_id)
-            raise NotFound(f"job {name} has no run at {tick}: `rota show {name}` lists its runs")
-        return JobView(job_id, jobs[0] if jobs else None, runs, dead, history)
+    @staticmethod
+    def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
+        return _list(kind, which)
 
     @transaction(pinned=True)
     def status(self) -> Steps[StatusView]:

@@ -11,6 +11,7 @@ from psycopg.conninfo import conninfo_to_dict
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
+from rota.sched.store.base import BaseStore
 from rota.sched.store.postgres.changing import ChangingStatements
 from rota.sched.store.postgres.days import make_history
 from rota.sched.store.postgres.dead import DeadStatements
@@ -49,6 +50,7 @@ class PostgresStore(
     Housekeeping,
     ReadingStatements,
     HealthStatements,
+    BaseStore,
 ):
     """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL."""
 

@@ -14,17 +14,15 @@ from psycopg.types.json import Jsonb
 from rota.sched.model.limits import StoredLimit
 from rota.sched.model.run import Dispatch
 from rota.sched.model.turns import Lane, Slot
-from rota.sched.store.limiting import change_limits, next_turns
+from rota.sched.store.limiting import next_turns
 from rota.sched.store.postgres.text import ALIVE, HELD, LIVE_MEMBER, SAME_RUN, alone, covers, gates, tick
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from datetime import datetime
 
-    from rota.sched.model.limits import LimitChange
     from rota.sched.store.postgres.scheduling import SchedulerState
-    from rota.sched.store.views import Row
 
 MOST_LANES = 1000
 """The most lanes that a scheduler looks at in one go. The next look continues after them."""
@@ -114,11 +112,6 @@ from x where {SAME_RUN}
 
 class TurnStatements:
     """Limits, and the runs that wait for them."""
-
-    @transaction()
-    def limits(self, change: LimitChange | None = None) -> Steps[list[Row]]:
-        """Carries out a change. Without one, returns all limits, with what waits for them."""
-        return (yield from change_limits(self, change))
 
     @staticmethod
     def clock() -> Steps[datetime]:

@@ -9,6 +9,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Superseded
 from rota.sched.model.ledger import Run
+from rota.sched.store.base import BaseStore
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Event
@@ -40,7 +41,7 @@ _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)
 
 
-class Base:
+class Base(BaseStore):
     """The base of the store's parts."""
 
     dialect: str

@@ -10,16 +10,13 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.model.limits import JOB, StoredLimit, gates, outside
 from rota.sched.model.turns import Lane, Slot
-from rota.sched.store.limiting import change_limits
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rota.sched.model.limits import LimitChange
-    from rota.sched.store.views import Row
 
 _r = t.run.c
 _LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
@@ -31,11 +28,6 @@ _LANES = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.
 
 class Limits(Base):
     """Limits, and the runs that wait for them."""
-
-    @transaction()
-    def limits(self, change: LimitChange | None = None) -> Steps[list[Row]]:
-        """Carries out a change. Without one, returns all limits, with what waits for them."""
-        return (yield from change_limits(self, change))
 
     def clock(self) -> Steps[datetime]:
         return datetime.fromisoformat((yield from self.now()))

@@ -65,11 +65,6 @@ class Names(Limits):
         names = {h.name for h in handlers}
         return [clash for clash in (yield from self.clashes()) if clash.handler in names]
 
-    @transaction()
-    def handlers(self, names: Sequence[str] | None = None) -> Steps[dict[str, HandlerRow]]:
-        """Looks announced handlers up by short or full name. Returns the latest announcement of a short name."""
-        return (yield from self.known_handlers(names))
-
     def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
         return latest((yield from self._announced("")), names)
 

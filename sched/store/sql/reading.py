@@ -1,4 +1,4 @@
-"""Lists, the details of a job, the status and the checks of the SQL store."""
+"""Lists, the status and the checks of the SQL store."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
-from rota.sched.base.ids import PARTITIONS, short
+from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.version import __version__
 from rota.sched.model.dead import cause_of
 from rota.sched.model.expect import Expected
@@ -18,14 +18,14 @@ from rota.sched.model.ledger import seconds_between, shifted
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.checking import clash_checks, event_check, number_check
 from rota.sched.store.finding import find_job
-from rota.sched.store.limiting import add_waits, limits_in_use
+from rota.sched.store.limiting import limits_in_use
 from rota.sched.store.overdue import LISTED
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.dead import Dead
 from rota.sched.store.sql.upkeep import EXPECTING
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
-from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, JobView, Page, Row, RowKind, causes
+from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -62,7 +62,7 @@ class Reading(Dead):
         if kind == "day":
             return Page((yield from self._days()))
         if kind == "cause":
-            dead = yield from self._list("dead", replace(which, recent=True, limit=RECENT))
+            dead = yield from self.rows("dead", replace(which, recent=True, limit=RECENT))
             names = ("queue", "handler", "reason", "died_at")
             return Page(causes(map(itemgetter(*names), dead))[: which.limit])
         if which.day is not None:
@@ -74,28 +74,13 @@ class Reading(Dead):
             if which.recent and which.job is None and kind == "history":
                 ends = self._latest(kind, which).with_only_columns(t.run.c.ended_at)
                 older = yield Query(ends.offset(RECENT).limit(1))
-            return Page((yield from self._list(kind, which)), since=older[0][0] if older else None)
+            return Page((yield from self.rows(kind, which)), since=older[0][0] if older else None)
         rows = []
         for job in which.jobs:
-            rows += yield from self._list(kind, replace(which, job=job))
+            rows += yield from self.rows(kind, replace(which, job=job))
         return Page(rows)
 
-    @transaction()
-    def show(self, job: str, tick: str | None = None, past: int = 20) -> Steps[JobView]:
-        """Everything about a job, or about its run `tick`, with at most `past` ended runs. Raises NotFound."""
-        job_id = yield from find_job(self, job)
-        which = Filter(job=job_id, tick=tick, limit=None)
-        jobs = yield from self._list("job", which)
-        runs = yield from self._list("run", which)
-        dead = yield from self._list("dead", which)
-        history = yield from self._list("history", replace(which, limit=past))
-        yield from add_waits(self, runs)
-        if tick and not (jobs or runs or dead or history):
-            name = short(job_id)
-            raise NotFound(f"job {name} has no run at {tick}: `rota show {name}` lists its runs")
-        return JobView(job_id, jobs[0] if jobs else None, runs, dead, history)
-
-    def _list(self, kind: RowKind, which: Filter) -> Steps[list[Row]]:
+    def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]:
         jobs = kind in {"job", "schedule"}
         table: Any = t.job if jobs else t.run
         if which.recent and which.job is None:
@@ -207,7 +192,7 @@ class Reading(Dead):
         dead = {queue: (count, latest) for queue, count, latest in (yield Query(buried))}
         rows = yield Query(sa.select(t.queue).order_by(t.queue.c.name))
         queues = [{**_mapping(row), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
-        last = (yield from self._list("dead", Filter(limit=1))) if dead else []
+        last = (yield from self.rows("dead", Filter(limit=1))) if dead else []
         days = yield from self._days()
         ((keep,),) = yield Query(sa.select(t.store.c.keep_s))
         totals = [sum(column) for column in zip(*jobs.values(), strict=True)] or [0, 0, 0]

@@ -7,7 +7,7 @@ import random
 from dataclasses import replace
 from datetime import datetime
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
@@ -16,7 +16,6 @@ from rota.sched.model.ledger import Run, claimed, never_ran, seconds_between, sh
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Begins, End, Standing
-from rota.sched.store.changing import carry_out
 from rota.sched.store.limiting import next_turns
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.jobs import Jobs
@@ -26,11 +25,8 @@ from rota.sched.store.values import Claimed, Fired
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    from rota.sched.model.edits import Change
     from rota.sched.model.limits import StoredLimit
     from rota.sched.model.turns import Turns
-
-T = TypeVar("T")
 
 POLL_SECONDS = 1.0
 """The longest pause between two claims of a scheduler."""
@@ -228,12 +224,6 @@ class Ledger(Jobs):
         for job_id, reason in ticks.broken:
             yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
         return (runs if member is None else (yield from self._dispatch(runs, member, now))), cancelled
-
-    @transaction()
-    def change(self, target: str, change: Change[T]) -> Steps[T]:
-        """Applies a change to the job, run or queue `target`."""
-        answer: T = yield from carry_out(self, target, change)
-        return answer
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
         yield from self.apply(plan, None)

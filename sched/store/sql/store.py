@@ -70,7 +70,7 @@ class SqlStore(Reading):
             raise UsageError(f"store URL {shown(url)}: expected {example}") from None
         if self.dialect == "sqlite" and self._url.database in {None, "", ":memory:"}:
             raise UsageError(f"store URL {shown(url)}: an SQLite store needs a file, as in sqlite:///jobs.db")
-        self.url, self.masked_url = url, mask(url)
+        self.masked_url = mask(url)
         self._turn = threading.Lock() if self.dialect == "sqlite" else None
 
     # Connections.

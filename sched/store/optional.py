@@ -1,0 +1,97 @@
+"""Capabilities that a store need not have. Each method has the default for a store without the capability."""
+
+# ruff: noqa: ARG002 - stores that have a capability need the arguments
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol, TypeVar
+
+from rota.sched.base.errors import UsageError
+from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.values import Event, EventView
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+    from contextlib import AbstractContextManager
+
+    import sqlalchemy as sa
+    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
+
+T = TypeVar("T")
+
+_NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction() and `connection`, or use an SQL store"
+
+
+class Notifications(Protocol):
+    """Without notifications, a new job waits for the next claim, and a cancel request for the worker's next heartbeat."""
+
+    async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+        """Listens for notifications until the task is cancelled. Returns at once if the store has none.
+
+        Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
+        running runs should stop.
+        """
+        return
+
+
+class Events(Protocol):
+    """Events for other services. Each is stored in the transaction of the change that it reports, and waits to be published."""
+
+    @transaction()
+    def events(self, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
+        """Switches types of events on or off. Returns the state of each type, and how many events wait."""
+        yield from ()
+        return EventView({}, 0, None)
+
+    @transaction()
+    def next_events(self, member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
+        """Deletes `published` events, given by number, and returns the next ones, the oldest first.
+
+        One scheduler publishes all events. For the others, this returns none.
+        """
+        yield from ()
+        return []
+
+
+class SqlConnections(Protocol):
+    """Transactions that the store shares with the user's code: `ctx.transaction()` and `submit(connection=...)`."""
+
+    def engine(self, purpose: str, size: int) -> sa.Engine:
+        """A pool of `size` connections for the transactions of handlers."""
+        raise UsageError(_NO_SQL)
+
+    def async_engine(self, purpose: str, size: int) -> AsyncEngine:
+        """The asyncio twin of `engine`."""
+        raise UsageError(_NO_SQL)
+
+    def run_on(self, connection: object, txn: Transaction[T]) -> T:
+        """Runs a transaction inside the caller's open transaction, and commits nothing.
+
+        If it fails, the caller's transaction is unchanged and can continue. Raises UsageError if the store does not support
+        this kind of connection.
+        """
+        raise UsageError(_NO_SQL)
+
+    async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
+        """The asyncio twin of `run_on`."""
+        raise UsageError(_NO_SQL)
+
+    def drive(self, connection: sa.Connection, txn: Transaction[T]) -> T:
+        """Runs a transaction's statements inside the transaction that is open on `connection`.
+
+        Unlike `run_on`, this sets no savepoint and raises the driver's own errors.
+        """
+        raise UsageError(_NO_SQL)
+
+    async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
+        """The asyncio twin of `drive`."""
+        raise UsageError(_NO_SQL)
+
+    def outages(
+        self, connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
+    ) -> AbstractContextManager[None]:
+        """Raises Unreachable if an error in the block was caused by an outage of the store.
+
+        Also checks `error`, which was raised earlier, inside the transaction that is open on `connection`.
+        """
+        raise UsageError(_NO_SQL)

@@ -1,0 +1,60 @@
+"""A store without the optional capabilities runs jobs, and says what it cannot do."""
+
+from contextlib import closing
+
+import pytest
+from rota import App, Context, UsageError, testing
+from rota.sched.store import conformance
+from rota.sched.store.conformance.sql import SqlTestbed
+from rota.sched.store.optional import Events, Notifications, SqlConnections
+from rota.sched.store.sql.store import SqlStore
+
+app = App("plain")
+
+
+@app.handler
+def second() -> None:
+    pass
+
+
+@app.handler
+def first(ctx: Context) -> None:
+    ctx.submit(second.call())
+
+
+@app.handler
+def writes(ctx: Context) -> None:
+    with ctx.transaction():
+        pass
+
+
+def without(*capabilities):
+    """The SQL store with the defaults of these capabilities."""
+    defaults = {name: method for each in capabilities for name, method in vars(each).items() if name[0] != "_"}
+    return type("PlainStore", (SqlStore,), defaults)
+
+
+@pytest.fixture
+def sandbox(monkeypatch):
+    monkeypatch.setattr(testing, "SqlStore", without(Notifications, Events, SqlConnections))
+    with closing(testing.Sandbox(app)) as sandbox:
+        yield sandbox
+
+
+def test_jobs_run_and_submit_others(sandbox):
+    sandbox.client.submit(first.call())
+    assert [run.outcome for run in sandbox.run_due()] == ["succeeded", "succeeded"]
+
+
+def test_shared_transactions_are_refused(sandbox):
+    with pytest.raises(UsageError, match="cannot share a transaction"):
+        sandbox.client.submit(second.call(), connection=object())
+    sandbox.client.submit(writes.call())
+    assert "cannot share a transaction" in str(sandbox.run_due()[0].error)
+
+
+@pytest.mark.parametrize("kind", [SqlStore, without(Events)])
+def test_the_suite_checks_events_only_if_the_store_has_them(kind, tmp_path):
+    with closing(SqlTestbed(f"sqlite:///{tmp_path}/jobs.db", kind)) as bed, closing(conformance.House(bed)) as house:
+        assert house.has_events == (kind is SqlStore)
+        conformance.test_a_schedule_without_a_success_is_overdue_until_a_run_succeeds(house)
