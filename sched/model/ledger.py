@@ -17,14 +17,19 @@ from rota.sched.model.run import Begun, Death, Dispatch, End, Standing
 from rota.sched.model.states import STATES, lose
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
+    from rota.sched.model.limits import StoredLimit
     from rota.sched.model.run import EndKind
 
 KEPT = 20
 """The most errors that a run keeps. Beyond that, each new error replaces the second oldest."""
 DOUBTS = 10
 """The wait for a missing message stops doubling after this many times."""
+UNKNOWN_SECONDS = 60.0
+"""The longest pause before a worker that lacks a run's handler tries to begin the run again."""
+STEP_SECONDS = 5
+"""A clock that was set back by less than this needs no correction. The schedules catch up soon enough."""
 LOST_MESSAGES = {
     "adopt": "its scheduler was lost before the broker had confirmed the message",
     "missing": "its message has not reached a worker",
@@ -403,3 +408,14 @@ def with_error(errors: str | None, error: str | None, now: str) -> str | None:
     if len(kept) >= KEPT:
         del kept[1]
     return json.dumps([*kept, {**new, "at": now}], ensure_ascii=False)
+
+
+def pause_without_handler(unknown_after: float) -> float:
+    """The seconds until a worker that lacks a run's handler tries again. The run dies after `unknown_after` seconds."""
+    return min(UNKNOWN_SECONDS, max(1.0, unknown_after / 20))
+
+
+def with_limits(end: End, run: Run | None, limits: Iterable[StoredLimit]) -> End:
+    """A run with limits waits for its retry in the store, so that it passes them again."""
+    limited = run and any(each.covers(run.queue, run.handler, run.tenant) for each in limits)
+    return end._replace(redispatch=True) if limited and end.kind in {"retry", "snooze"} else end

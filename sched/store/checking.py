@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from rota.sched.model.names import Clash
     from rota.sched.store.values import EventView
 
+NUMBER_MARGIN = 1_000_000_000
+"""A repair continues this far above all known numbers. The lost part of the sequence cannot be longer."""
 LATE_EVENT = 60.0
 """`rota doctor` warns if an event has waited for longer than this many seconds."""
 

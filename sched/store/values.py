@@ -75,6 +75,19 @@ class Swept:
     expired: int = 0
     deaths: list[Death] = field(default_factory=list)
 
+    @classmethod
+    def of(cls, dead_members: list[int], moves: Mapping[str, int], deaths: list[Death]) -> Swept:
+        """The result of a sweep. `moves` counts runs by the names that `Run.recovered` returns."""
+        return cls(
+            dead_members,
+            requeued=moves.get("lose", 0),
+            adopted=moves.get("adopt", 0),
+            missing=moves.get("missing", 0),
+            cancelled=moves.get("cancel", 0),
+            expired=moves.get("expire", 0),
+            deaths=deaths,
+        )
+
 
 ALWAYS_ON = ("run.dead", "job.overdue")
 """Events that are rare enough to be always on. A store with events adds them in the transaction of the change."""

@@ -206,15 +206,8 @@ class DutyStatements:
             done[event] = yield Query(_MOVES[event], _named(refs, event))
         if len(found) == PORTION or sum(map(len, done.values())) < len(found):
             yield Query(AGAIN)  # the next sweep takes the rest
-        return Swept(
-            dead_members=turn[0][1],
-            requeued=len(done["lose"]),
-            adopted=len(done["adopt"]),
-            missing=len(done["missing"]),
-            cancelled=len(done["cancel"]),
-            expired=len(done["expire"]),
-            deaths=[Death(RunKey(*row[:2]), *row[2:]) for row in done["poison"]],
-        )
+        deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in done["poison"]]
+        return Swept.of(turn[0][1], {event: len(rows) for event, rows in done.items()}, deaths)
 
     @transaction(pinned=True)
     def redispatch(self, refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:

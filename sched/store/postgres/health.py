@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import count_text, duration_text, size_text
 from rota.sched.base.version import __version__
-from rota.sched.store.checking import clash_checks, event_check, number_check
+from rota.sched.store.checking import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.postgres.events import event_view
 from rota.sched.store.postgres.names import current_clashes
 from rota.sched.store.postgres.reading import past_days
@@ -32,8 +32,6 @@ UNVACUUMED_SECONDS = 600.0
 WRAPAROUND = 2**31
 """The number of ids that can be in use at the same time."""
 
-NUMBER_MARGIN = 1_000_000_000
-"""A repair continues this far above all known numbers. The lost part of the sequence cannot be longer."""
 
 SCHEMA = "select current_setting('server_version'), (select version_num from rota.migration)"
 

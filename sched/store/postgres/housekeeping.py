@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rota.sched.model.ledger import STEP_SECONDS
 from rota.sched.store.postgres.events import drop_excess
 from rota.sched.store.postgres.overdue import check_expected
 from rota.sched.store.postgres.queues import drop_queues
 from rota.sched.store.postgres.retention import drop_history
-from rota.sched.store.postgres.timekeeping import OLD_RULES, STEP_SECONDS, apply_zone_rules, follow_clock
+from rota.sched.store.postgres.timekeeping import OLD_RULES, apply_zone_rules, follow_clock
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.zones import zone_source
 

@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import AsyncLink
 
 PORTION = 500
-STEP_SECONDS = 5
-"""A clock that was set back by less than this needs no correction. The schedules catch up soon enough."""
 
 OLD_RULES = "j.schedule ? 'cron' and j.schedule ? 'tz' and coalesce(j.zone_data, '') < %(release)s"
 """Selects jobs whose next tick was computed with older zone rules than this process has. The index job_zone_data serves it."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey
-from rota.sched.model.ledger import KEPT, unknown_to_worker
+from rota.sched.model.ledger import KEPT, pause_without_handler, unknown_to_worker
 from rota.sched.model.limits import JOB
 from rota.sched.model.run import Begins, Begun, Death, End, Standing
 from rota.sched.store.postgres.days import TODAY_TABLE
@@ -32,8 +32,6 @@ from rota.sched.store.transaction import Query, Steps, transaction
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
-UNKNOWN_SECONDS = 60.0
-"""The longest pause before a worker that lacks a run's handler tries to begin the run again."""
 
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
@@ -250,7 +248,7 @@ def _refuse(
     unknown = [ref for ref in refs if handlers is not None and _is_unknown(refused[ref[0]], handlers)]
     rows = (yield Query(UNKNOWN, {**_refs(unknown), "after": unknown_after})) if unknown else []
     deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in rows]
-    pause = min(UNKNOWN_SECONDS, max(1.0, unknown_after / 20))
+    pause = pause_without_handler(unknown_after)
     refused |= {key: refused[key]._replace(seconds=max(pause, refused[key].seconds)) for key, _ in unknown}
     refused |= {death.key: Standing(None) for death in deaths}
     return Begins(begun, refused, len(expired), deaths)

@@ -64,7 +64,7 @@ class Dead(Upkeep):
     # The statements for `dead.redrive` and `dead.discard`.
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
-        return datetime.fromisoformat((yield from self.now())), len((yield from self._matching(which, t.RUN[:9])))
+        return (yield from self.clock()), len((yield from self._matching(which, t.RUN[:9])))
 
     def next_dead(self, which: DeadFilter) -> Steps[list[DeadRow]]:
         rows = yield from self._matching(which, t.RUN, which.portion)

@@ -243,7 +243,7 @@ class Jobs(Names):
         table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
         columns = (table.c[each] for each in ("paused", "paused_by", "paused_at", "paused_reason"))
         rows = yield Query(sa.select(*columns).where(key == name).with_for_update())
-        return (datetime.fromisoformat((yield from self.now())), Paused(*rows[0])) if rows else None
+        return ((yield from self.clock()), Paused(*rows[0])) if rows else None
 
     def write_pause(self, name: str, state: Paused, *, queue: bool) -> Steps[None]:
         table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)

@@ -16,7 +16,7 @@ from rota.sched.model.dead import cause_of
 from rota.sched.model.expect import Expected
 from rota.sched.model.ledger import seconds_between, shifted
 from rota.sched.model.states import OUTCOMES, STATES
-from rota.sched.store.checking import clash_checks, event_check, number_check
+from rota.sched.store.checking import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.finding import find_job
 from rota.sched.store.limiting import limits_in_use
 from rota.sched.store.overdue import LISTED
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
 PAGE = 500
 """The number of runs in one page of a day's history."""
-MARGIN = 1_000_000_000
-"""A repair of the numbers continues this far above all known ones."""
 _JSON = {
     "limits",
     "args",
@@ -245,7 +243,7 @@ class Reading(Dead):
         ]
         highest = max([seen, dispatch or 0, fence or 0, *(number for pair in figures for number in pair)])
         if renumber:
-            last = max(last, highest) + MARGIN
+            last = max(last, highest) + NUMBER_MARGIN
             yield Query(sa.update(t.number).values(last=last))
         return number_check(last, highest, repaired=renumber)
 

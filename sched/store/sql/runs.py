@@ -12,7 +12,16 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import NAME, RunKey
-from rota.sched.model.ledger import Run, claimed, never_ran, seconds_between, shifted, unknown_to_worker
+from rota.sched.model.ledger import (
+    Run,
+    claimed,
+    never_ran,
+    pause_without_handler,
+    seconds_between,
+    shifted,
+    unknown_to_worker,
+    with_limits,
+)
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Begins, End, Standing
@@ -25,13 +34,10 @@ from rota.sched.store.values import Claimed, Fired
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    from rota.sched.model.limits import StoredLimit
     from rota.sched.model.turns import Turns
 
 POLL_SECONDS = 1.0
 """The longest pause between two claims of a scheduler."""
-UNKNOWN_SECONDS = 60.0
-"""The longest pause before a worker that lacks a run's handler tries to begin the run again."""
 
 _j, _r = t.job.c, t.run.c
 _GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(t.queue.c.paused.is_(False))
@@ -272,7 +278,7 @@ class Ledger(Jobs):
         runs |= {run.key: run for run in (*begun, *late, *missing)}
         taken = {run.key for run in begun}
         refused = yield from self._standings([key for key, _ in refs if key not in taken], runs, now)
-        pause = min(UNKNOWN_SECONDS, max(1.0, unknown_after / 20))
+        pause = pause_without_handler(unknown_after)
         for run, _ in unknown:
             if refused[run.key].state is not None:
                 refused[run.key] = refused[run.key]._replace(seconds=max(pause, refused[run.key].seconds))
@@ -300,7 +306,7 @@ class Ledger(Jobs):
         runs, refused = (yield from self.runs_of({end.key for end in ends})), []
         if any(end.kind in {"retry", "snooze"} for end in ends):
             limits = (yield from self.known_limits()).values()
-            ends = [_with_limits(end, runs.get(end.key), limits) for end in ends]
+            ends = [with_limits(end, runs.get(end.key), limits) for end in ends]
         now, before = (yield from self.now()), dict(runs)
         for end in ends:
             after = runs[end.key].settled(end, now) if end.key in runs else None
@@ -347,9 +353,3 @@ class Ledger(Jobs):
         lost = [run for key, number in refs if (run := runs.get(key)) and run.idle and run.dispatch == number]
         yield from self.write(run.published_again("given up", now) for run in lost)
         return len(lost)
-
-
-def _with_limits(end: End, run: Run | None, limits: Iterable[StoredLimit]) -> End:
-    """A run with limits waits for its retry in the store, so that it passes them again."""
-    limited = run and any(each.covers(run.queue, run.handler, run.tenant) for each in limits)
-    return end._replace(redispatch=True) if limited and end.kind in {"retry", "snooze"} else end

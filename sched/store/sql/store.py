@@ -183,10 +183,9 @@ class SqlStore(Reading):
         """Runs a transaction's statements inside the transaction that is open on `connection`."""
         return drive(connection, txn.steps())
 
-    @staticmethod
-    async def adrive(connection: AsyncConnection, txn: Transaction[T]) -> T:
+    async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         """The asyncio twin of `drive`."""
-        return await connection.run_sync(lambda sync: drive(sync, txn.steps()))
+        return await connection.run_sync(self.drive, txn)
 
     @staticmethod
     @contextmanager

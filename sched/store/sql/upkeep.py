@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text
 from rota.sched.model.expect import Expected
-from rota.sched.model.ledger import seconds_between, shifted
+from rota.sched.model.ledger import STEP_SECONDS, seconds_between, shifted
 from rota.sched.model.planning import retimed
 from rota.sched.store.overdue import Expecting, find_overdue
 from rota.sched.store.sql import tables as t
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import AsyncLink, DropQueues
     from rota.sched.store.values import NewMember
 
-STEP_SECONDS = 5.0
-"""A clock that was set back by less than this needs no correction."""
 SERVED_SECONDS = 7 * 86_400.0
 """A queue without jobs is kept this long after a worker last served it."""
 PORTION = 1000
@@ -131,15 +129,7 @@ class Upkeep(Ledger):
             if event == "poison":
                 deaths.append(again.to_death())
         yield from self.write(moved)
-        return Swept(
-            dead_members=dead,
-            requeued=counts["lose"],
-            adopted=counts["adopt"],
-            missing=counts["missing"],
-            cancelled=counts["cancel"],
-            expired=counts["expire"],
-            deaths=deaths,
-        )
+        return Swept.of(dead, counts, deaths)
 
     # Events.
 
