@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     import sqlalchemy as sa
+    from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
@@ -199,3 +200,7 @@ def _discard_read_only(context: sa.ExceptionContext) -> None:
     """Discards a read-only connection, and all older ones, instead of returning it to the pool."""
     if isinstance(context.original_exception, errors.ReadOnlySqlTransaction):
         context.is_disconnect = True
+
+
+if TYPE_CHECKING:
+    _: type[Statements] = PostgresStore  # mypy checks that no statement is missing

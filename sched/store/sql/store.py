@@ -26,6 +26,7 @@ from sqlalchemy.schema import CreateIndex, CreateTable
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
     from sqlalchemy.ext.asyncio import AsyncEngine
 
@@ -239,3 +240,7 @@ def _wrong(connection: object, wanted: str) -> UsageError:
 def _begin(connection: sa.Connection) -> None:
     """Begins a transaction as a writer. A reader that starts to write later could fail."""
     connection.exec_driver_sql("begin immediate")
+
+
+if TYPE_CHECKING:
+    _: type[Statements] = SqlStore  # mypy checks that no statement is missing
