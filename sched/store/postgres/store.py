@@ -11,6 +11,7 @@ from psycopg.conninfo import conninfo_to_dict
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
+from rota.sched.store.base import BaseStore
 from rota.sched.store.postgres.changing import ChangingStatements
 from rota.sched.store.postgres.days import make_history
 from rota.sched.store.postgres.dead import DeadStatements
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     import sqlalchemy as sa
+    from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
@@ -49,6 +51,7 @@ class PostgresStore(
     Housekeeping,
     ReadingStatements,
     HealthStatements,
+    BaseStore,
 ):
     """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL."""
 
@@ -197,3 +200,7 @@ def _discard_read_only(context: sa.ExceptionContext) -> None:
     """Discards a read-only connection, and all older ones, instead of returning it to the pool."""
     if isinstance(context.original_exception, errors.ReadOnlySqlTransaction):
         context.is_disconnect = True
+
+
+if TYPE_CHECKING:
+    _: type[Statements] = PostgresStore  # mypy checks that no statement is missing

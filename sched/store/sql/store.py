@@ -26,6 +26,7 @@ from sqlalchemy.schema import CreateIndex, CreateTable
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
     from sqlalchemy.ext.asyncio import AsyncEngine
 
@@ -70,7 +71,7 @@ class SqlStore(Reading):
             raise UsageError(f"store URL {shown(url)}: expected {example}") from None
         if self.dialect == "sqlite" and self._url.database in {None, "", ":memory:"}:
             raise UsageError(f"store URL {shown(url)}: an SQLite store needs a file, as in sqlite:///jobs.db")
-        self.url, self.masked_url = url, mask(url)
+        self.masked_url = mask(url)
         self._turn = threading.Lock() if self.dialect == "sqlite" else None
 
     # Connections.
@@ -183,10 +184,9 @@ class SqlStore(Reading):
         """Runs a transaction's statements inside the transaction that is open on `connection`."""
         return drive(connection, txn.steps())
 
-    @staticmethod
-    async def adrive(connection: AsyncConnection, txn: Transaction[T]) -> T:
+    async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         """The asyncio twin of `drive`."""
-        return await connection.run_sync(lambda sync: drive(sync, txn.steps()))
+        return await connection.run_sync(self.drive, txn)
 
     @staticmethod
     @contextmanager
@@ -240,3 +240,7 @@ def _wrong(connection: object, wanted: str) -> UsageError:
 def _begin(connection: sa.Connection) -> None:
     """Begins a transaction as a writer. A reader that starts to write later could fail."""
     connection.exec_driver_sql("begin immediate")
+
+
+if TYPE_CHECKING:
+    _: type[Statements] = SqlStore  # mypy checks that no statement is missing
