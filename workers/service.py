@@ -122,10 +122,10 @@ class Worker:
         return self._code
 
     async def _run(self, stop: asyncio.Event) -> None:
+        identity = await self._begin_link.run(self._store.identity())  # fails at once if the store is not usable
         await self.announce(self._begin_link)
         if any(handler.limit for handler in self._app.handlers.values()):
             await self._begin_link.run(self._store.limits(EnforceLimits()))
-        identity = await self._begin_link.run(self._store.identity())
         await self._publisher.start(store=identity)
         await self._consumer.subscribe(CONTROL, lambda _: self._cancel_requested.set())
         await self._consumer.start(store=identity)

@@ -1,7 +1,8 @@
-"""Upgrading from any older version gives the same schema as a new store."""
+"""Upgrading from any older version gives the same schema as a new store, and does not block members."""
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -9,9 +10,14 @@ import psycopg
 import pytest
 import sqlalchemy as sa
 from alembic import command
+from alembic.script import ScriptDirectory
+from rota import NotMigrated, Unreachable
 from rota.sched.store import open_store
-from rota.sched.store.postgres import migrations
+from rota.sched.store.postgres import health, migrate, migrations, schema
 from rota.sched.store.postgres.migrate import _config
+from servers import process
+
+from tests.conftest import BOUND
 
 OLDER = sorted(path.name[:4] for path in (Path(migrations.__file__).parent / "versions").glob("0*.py"))[:-1]
 COLUMNS = """
@@ -64,3 +70,61 @@ def test_the_latest_migration_can_be_reverted_and_repeated(store_url):
             config.attributes["connection"] = connection
             step(config, where)
     assert schema_of(store_url) == before
+
+
+def test_the_code_names_its_latest_migration():
+    assert schema.REQUIRED <= schema.LATEST == ScriptDirectory.from_config(_config()).get_current_head()
+
+
+def test_a_release_accepts_the_next_series_and_refuses_the_one_after(store_url):
+    following, later = (f"{schema.series(schema.LATEST) + step:02}01" for step in (1, 2))
+    store = open_store(store_url)
+    with psycopg.connect(store_url, autocommit=True) as db, closing(store.link("test")) as link:
+        db.execute("update rota.migration set version_num = %s", [following])
+        assert store.migrate() == following
+        assert link.run(store.checkup())[0].state == "ok"
+        db.execute("update rota.migration set version_num = %s", [later])
+        with pytest.raises(NotMigrated, match="upgrade Rota on this host"):
+            store.migrate()
+
+
+def test_doctor_warns_of_a_missing_migration_that_members_do_not_need(store_url, monkeypatch):
+    monkeypatch.setattr(health, "LATEST", "9999")
+    store = open_store(store_url)
+    with closing(store.link("test")) as link:
+        first, *others = link.run(store.checkup())
+    assert (first.state, first.remedy) == ("warning", "run `rota migrate`")
+    assert others
+
+
+@pytest.fixture
+def report(empty_store_url):
+    """An open transaction that has read the history, which the next migration has to lock."""
+    engine = sa.create_engine(empty_store_url.replace("postgresql://", "postgresql+psycopg://"), poolclass=sa.NullPool)
+    with engine.begin() as connection:
+        config = _config()
+        config.attributes["connection"] = connection
+        command.upgrade(config, "0020")
+    with psycopg.connect(empty_store_url) as reader:
+        reader.execute("select from rota.history")
+        yield reader
+
+
+def test_others_can_use_a_table_while_a_migration_waits_for_it(empty_store_url, report):
+    waiting = """
+    select 1 from pg_locks l join pg_database d on d.oid = l.database where d.datname = current_database() and not granted
+    """
+    with ThreadPoolExecutor() as pool, psycopg.connect(empty_store_url, autocommit=True) as member:
+        migration = pool.submit(open_store(empty_store_url).migrate)
+        with closing(report):
+            assert process.wait_until(lambda: member.execute(waiting).fetchone(), BOUND, every=0.02)
+            member.execute(f"set lock_timeout = '{BOUND}s'")
+            member.execute("select from rota.history")
+        assert migration.result(BOUND) == schema.LATEST
+
+
+def test_a_migration_that_gets_no_lock_gives_up_and_changes_nothing(empty_store_url, report, monkeypatch):
+    monkeypatch.setattr(migrate, "TRIES", 1)
+    with pytest.raises(Unreachable, match="could not lock its tables"):
+        open_store(empty_store_url).migrate()
+    assert report.execute(schema.VERSION).fetchone() == ("0020",)

@@ -10,6 +10,7 @@ from rota.sched.store.checking import clash_checks, event_check, number_check
 from rota.sched.store.postgres.events import event_view
 from rota.sched.store.postgres.names import current_clashes
 from rota.sched.store.postgres.reading import past_days
+from rota.sched.store.postgres.schema import LATEST, mismatch
 from rota.sched.store.postgres.text import tick
 from rota.sched.store.status import late_days
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -107,7 +108,7 @@ class HealthStatements:
     def checkup(self, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
         """Checks schema, history, bloat, snapshots, ids, handler names and numbers."""
         schema = yield from _schema(self.masked_url)
-        if schema.state != "ok":
+        if schema.state == "failed":
             return [schema]  # the other statements may not work with this schema
         checks = [schema, *(yield from _history()), *(yield from _bloat())]
         checks += [id_check(*row) for row in (yield Query(COUNTERS))]
@@ -116,17 +117,13 @@ class HealthStatements:
 
 
 def _schema(url: str) -> Steps[Check]:
-    from rota.sched.store.postgres.migrate import schema_state  # noqa: PLC0415 - Alembic takes a quarter of a second
-
     ((server, schema),) = yield Query(SCHEMA)
     text = f"{url}, PostgreSQL {server}, schema {schema}"
-    match schema_state(schema):
-        case "old":
-            text += f", which is too old for version {__version__}"
-            return Check("store", "failed", text, "run `rota migrate`")
-        case "newer":
-            text += f", which is too new for version {__version__}"
-            return Check("store", "failed", text, "upgrade Rota on this host: a newer version has migrated the store")
+    if found := mismatch(schema):
+        reason, remedy = found
+        return Check("store", "failed", f"{text}, which is {reason}", remedy)
+    if schema < LATEST:
+        return Check("store", "warning", f"{text}, but version {__version__} has schema {LATEST}", "run `rota migrate`")
     return Check("store", "ok", text)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
+from rota.sched.store.postgres import schema
 from rota.sched.store.postgres.scheduling import SchedulingStatements
 from rota.sched.store.postgres.text import WAKE_CHANNEL, tick
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -68,6 +69,8 @@ class MemberStatements(SchedulingStatements):
 
     @transaction()
     def identity(self) -> Steps[str]:
-        """The store's unique and permanent id."""
+        """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
+        for (version,) in (yield Query(schema.VERSION)):
+            schema.require(version)
         rows = yield Query("select id::text from rota.store")
         return str(rows[0][0])

@@ -3,31 +3,54 @@
 from __future__ import annotations
 
 import io
-from functools import cache
+import time
 from pathlib import Path
-from typing import Literal
 
 import sqlalchemy as sa
 from alembic import command
 from alembic.config import Config
-from alembic.script import ScriptDirectory
-from rota.sched.store.postgres import migrations
+from psycopg import errors
+from rota.sched.base.errors import Unreachable
+from rota.sched.store.postgres import migrations, schema
 from rota.sched.store.postgres.link import translate
+
+TRIES = 30
+"""How often a migration tries to lock its tables."""
+
+PAUSE_SECONDS = 1.5
+"""The time between two tries, in which members catch up."""
 
 
 def upgrade(engine_url: str) -> str:
-    """Upgrades the schema in one transaction and under a lock. Returns the new version."""
+    """Upgrades the schema in one transaction and under a lock. Returns its version, which may be that of the next release.
+
+    Raises NotMigrated if the schema is too new, and Unreachable if a table stays locked.
+    """
     engine = sa.create_engine(engine_url, poolclass=sa.NullPool)
-    try:
-        with engine.begin() as connection:
-            config = _config()
-            config.attributes["connection"] = connection
-            command.upgrade(config, "head")
-            return str(connection.execute(sa.text("select version_num from rota.migration")).scalar_one())
-    except sa.exc.DBAPIError as error:
-        raise translate(error.orig if isinstance(error.orig, Exception) else error) from None
-    finally:
-        engine.dispose()
+    for _ in range(TRIES):
+        try:
+            with engine.begin() as connection:
+                return _upgrade(connection)
+        except sa.exc.DBAPIError as error:
+            if not isinstance(error.orig, (errors.LockNotAvailable, errors.DeadlockDetected)):
+                raise translate(error.orig if isinstance(error.orig, Exception) else error) from None
+        time.sleep(PAUSE_SECONDS)
+    raise Unreachable(
+        f"the migration could not lock its tables in {TRIES} tries, and has changed nothing: "
+        "look for a long transaction, backup or vacuum in pg_stat_activity, and run `rota migrate` again when it has ended"
+    )
+
+
+def _upgrade(connection: sa.Connection) -> str:
+    exists = connection.scalar(sa.text("select to_regclass('rota.migration')"))
+    version = connection.scalar(sa.text(schema.VERSION)) if exists else None
+    if version and version > schema.LATEST:  # the deployment went back to this release
+        schema.require(version)
+        return str(version)
+    config = _config()
+    config.attributes["connection"] = connection
+    command.upgrade(config, "head")
+    return str(connection.scalar(sa.text(schema.VERSION)))
 
 
 def upgrade_sql() -> str:
@@ -35,15 +58,6 @@ def upgrade_sql() -> str:
     text = io.StringIO()
     command.upgrade(_config(text), "head", sql=True)
     return text.getvalue()
-
-
-@cache
-def schema_state(version: str) -> Literal["current", "old", "newer"]:
-    """Compares a store's schema `version` with the latest migration in this package."""
-    script = ScriptDirectory.from_config(_config())
-    if version == script.get_current_head():
-        return "current"
-    return "old" if version in {each.revision for each in script.walk_revisions()} else "newer"
 
 
 def _config(output: io.StringIO | None = None) -> Config:

@@ -10,10 +10,17 @@ from sqlalchemy import text
 LOCK = 0x726F7461
 """The key of the advisory lock ("rota"). The lock ends with the transaction, so it works behind PgBouncer."""
 
+LOCK_TIMEOUT = "500ms"
+"""The longest wait for a table, because members queue up behind a waiting migration. `migrate.py` then tries again."""
+
 
 def run() -> None:
     settings: dict[str, Any] = {"version_table": "migration", "version_table_schema": "rota"}
-    prepare = (f"select pg_advisory_xact_lock({LOCK})", "create schema if not exists rota")
+    prepare = (
+        f"select pg_advisory_xact_lock({LOCK})",
+        f"set local lock_timeout = '{LOCK_TIMEOUT}'",
+        "create schema if not exists rota",
+    )
     if context.is_offline_mode():
         context.configure(dialect_name="postgresql", literal_binds=True, **settings)
         with context.begin_transaction():
