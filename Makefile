@@ -19,7 +19,7 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python setup upgrade up down demo chaos fuzz test test-latest test-rabbitmq4 docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python setup upgrade up down demo chaos fuzz test test-latest test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -62,6 +62,10 @@ test-latest: python ## run all tests with the newest dependencies instead of the
 
 test-rabbitmq4: setup ## run the tests that use the broker with RabbitMQ 4
 	@$(SERVICES) run --rabbitmq4 -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup tests/broker tests/integration tests/field $(TESTS)
+
+test-upgrade: setup ## run the integration tests of the previous release on this schema, with members of both releases
+	@$(VENV)/python tests/previous.py .rota/previous
+	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(SERVICES) run -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
 docs: setup ## build the documentation site in build/site
 	@$(VENV)/python docs/site/build.py build/site

@@ -14,6 +14,7 @@ import inspect
 import os
 import secrets
 import signal
+import subprocess
 import sys
 import time
 from collections import deque
@@ -41,6 +42,8 @@ from tests import trust  # noqa: E402
 BOUND = 120.0
 """Seconds after which a condition that a test waits for counts as hung. It is generous, because a busy machine is slow."""
 ASYNC_BOUND = 300.0  # seconds after which an `async def` test counts as hung
+NEXT = os.environ.get("ROTA_TEST_NEXT")
+"""The program `rota` of the next release, whose `make test-upgrade` runs these tests on its schema and with its members."""
 
 
 # A slow example only shows that the machine is slow.
@@ -133,6 +136,8 @@ def template_database(services: Urls, database_prefix: str) -> Iterator[str]:
         connection.execute(f"alter default privileges in schema public grant all on sequences to {users}")
     with contextlib.closing(open_store(owner)) as store:
         store.migrate()
+    if NEXT:
+        subprocess.run([NEXT, "migrate", "--store", owner], check=True)
     with psycopg.connect(owner) as connection:
         for kind in ("worker", "client", "reader"):
             connection.execute(trust.grants(kind))

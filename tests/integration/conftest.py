@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import time
+import zlib
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,7 +18,7 @@ import pytest
 from rota import Client
 
 from tests import trust
-from tests.conftest import BOUND
+from tests.conftest import BOUND, NEXT
 from tests.store.conftest import house  # noqa: F401 - a fixture
 
 if TYPE_CHECKING:
@@ -74,10 +75,21 @@ class Fleet:
         if env["ROTA_STORE"] == self.store and self._documented:
             env["ROTA_STORE"] = trust.as_role("owner" if kind == "scheduler" else "worker", self.store)
         with path.open("wb") as log:
-            member = subprocess.Popen([*self.program, kind, *options], env=env, stdout=log, stderr=log)
+            member = subprocess.Popen([*self._program_of(kind), kind, *options], env=env, stdout=log, stderr=log)
         self.members.append(member)
         self._log_paths[member.pid] = path
         return member
+
+    def _program_of(self, kind: str) -> tuple[str, ...]:
+        """Under `make test-upgrade`, the members of each kind alternate between this release and the next.
+
+        The first scheduler and the first worker differ. The name of the test decides which of them is newer.
+        """
+        if not (NEXT and self._documented and self.program == (ROTA,)):
+            return self.program
+        test = zlib.crc32(os.environ["PYTEST_CURRENT_TEST"].rpartition(" ")[0].encode())
+        earlier = sum(kind in member.args for member in self.members)
+        return (NEXT,) if (test + earlier + (kind == "worker")) % 2 else self.program
 
     def log_of(self, member: subprocess.Popen[bytes]) -> str:
         """The log of a member."""

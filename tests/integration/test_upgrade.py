@@ -1,0 +1,167 @@
+"""Rolling upgrades (docs/guides/upgrading.md), from the previous release and to a simulated next one."""
+
+from __future__ import annotations
+
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import psycopg
+import pytest
+from rota import __version__
+from rota.sched.store.postgres import schema
+
+from tests import previous
+from tests.conftest import BOUND, ROOT
+from tests.integration.conftest import ROTA, fleet_on
+
+pytestmark = pytest.mark.xdist_group("upgrade")  # one process installs the previous release
+
+HANDLERS = {"effect": {}, "aeffect": {}, "flaky_effect": {"times": 1}}
+SUCCEEDED = """
+select count(*) from rota.history h join rota.member m on m.id = h.owner where m.pid = %s and h.outcome = 'succeeded'
+"""
+TABLES = """
+select array_agg(oid::regclass::text) from pg_class
+where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition
+"""
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    """The folder of the previous release."""
+    folder = tmp_path_factory.mktemp("previous")
+    try:
+        previous.unpack(folder)
+    except LookupError as error:
+        pytest.skip(str(error))
+    previous.install(folder)
+    return folder
+
+
+@pytest.fixture
+def old_fleet(release, empty_store_url, broker_url, tmp_path):
+    """A fleet without members, with the program and the schema of the previous release."""
+    with fleet_on(empty_store_url, broker_url, tmp_path) as fleet:
+        fleet.program = (str(release / ".venv" / "bin" / "rota"),)
+        fleet.env["PYTHONPATH"] = str(release / "compose")
+        fleet.rota("migrate")
+        assert fleet.value(schema.VERSION) == max(migrations(release))[:4]
+        yield fleet
+
+
+def migrations(checkout):
+    folder = checkout / "sched" / "store" / "postgres" / "migrations" / "versions"
+    return {path.name: path.read_bytes() for path in folder.glob("[0-9]*")}
+
+
+@contextmanager
+def traffic(fleet):
+    """Submits jobs during the block, and then checks that each has had one effect."""
+    keys, stop = [], threading.Event()
+
+    def submit():
+        with psycopg.connect(fleet.store, autocommit=True) as db:
+            while not stop.wait(0.2):
+                for name, args in HANDLERS.items():
+                    keys.append(f"{name} {len(keys)}")
+                    db.execute("select rota.submit(%s, %s::jsonb)", [name, json.dumps({"key": keys[-1], **args})])
+
+    with ThreadPoolExecutor() as pool:
+        submitting = pool.submit(submit)
+        try:
+            yield
+        finally:
+            stop.set()
+            submitting.result()
+    left = "select exists (select from rota.job where schedule is null) or exists (select from rota.run where handler <> 'noop')"
+    fleet.until("the last job", lambda: not fleet.value(left))
+    assert sorted(fleet.value("select array_agg(key) from demo_effect")) == sorted(keys)
+    assert fleet.value("select count(*) from rota.member") == len(fleet.members), fleet.tail()  # none joined again
+
+
+def until_busy(fleet, *workers, runs=6):
+    """Waits until each worker has completed some more runs."""
+    goals = {worker.pid: fleet.value(SUCCEEDED, worker.pid) + runs for worker in workers}
+    fleet.until("runs on each worker", lambda: all(fleet.value(SUCCEEDED, pid) >= goal for pid, goal in goals.items()))
+
+
+def start(fleet):
+    """Starts a scheduler and a worker, and waits until they have joined."""
+    members = fleet.start("scheduler"), fleet.start("worker")
+    fleet.until("the members", lambda: fleet.value("select count(*) from rota.member") >= len(fleet.members))
+    return members
+
+
+def stop(member):
+    member.terminate()
+    assert member.wait(BOUND) == 0
+
+
+def test_released_migrations_are_unchanged_and_later_ones_are_in_the_next_series(release):
+    old, new = migrations(release), migrations(ROOT)
+    assert [name for name in old if new.get(name) != old[name]] == []
+    assert {schema.series(name) for name in new.keys() - old.keys()} <= {schema.series(max(old)) + 1}
+
+
+def test_each_job_has_one_effect_through_an_upgrade_and_a_rollback(old_fleet):
+    fleet, old_program = old_fleet, old_fleet.program
+    old_scheduler, old_worker = start(fleet)
+    fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
+    with traffic(fleet):
+        until_busy(fleet, old_worker, runs=20)
+        fleet.program = (ROTA,)
+        fleet.rota("migrate")
+        assert fleet.value(schema.VERSION) == schema.LATEST
+        assert "new client" in fleet.rota("submit", "echo", "--args", '{"value": "new client"}', "--wait", f"{BOUND}")
+        new_scheduler, new_worker = start(fleet)
+        until_busy(fleet, old_worker, new_worker)
+        stop(old_scheduler)
+        until_busy(fleet, old_worker, new_worker)
+        stop(old_worker)
+
+        fleet.program = old_program
+        assert json.loads(fleet.rota("migrate", "--json"))["version"] == schema.LATEST
+        _, old_worker = start(fleet)
+        stop(new_scheduler)
+        until_busy(fleet, old_worker, new_worker)
+        assert "old client" in fleet.rota("submit", "echo", "--args", '{"value": "old client"}', "--wait", f"{BOUND}")
+        stop(new_worker)
+    versions = {fleet.rota("--version").strip(), __version__}
+    assert set(fleet.value("select array_agg(version) from rota.member")) == versions
+
+
+def test_new_members_work_on_the_previous_schema_or_ask_for_the_migration(old_fleet):
+    fleet = old_fleet
+    fleet.program = (ROTA,)
+    if fleet.value(schema.VERSION) < schema.REQUIRED:
+        assert all("run `rota migrate`" in fleet.rota(kind, code=3) for kind in ("scheduler", "worker"))
+        return
+    _, worker = start(fleet)
+    with traffic(fleet):
+        until_busy(fleet, worker)
+        fleet.rota("migrate")
+        until_busy(fleet, worker)
+
+
+def test_members_keep_working_while_every_table_gets_a_column(fleet):
+    """A prepared statement fails if a new column changes its result, as with `select *`."""
+    _, worker = fleet.members
+    fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
+    with traffic(fleet):
+        until_busy(fleet, worker, runs=40)  # the driver prepares a statement after its fifth use
+        for table in fleet.value(TABLES):
+            fleet.db.execute(f"alter table {table} add column added_later integer")
+        until_busy(fleet, worker, runs=20)
+    assert [member for member in fleet.members if "rejected a statement" in fleet.log_of(member)] == []
+
+
+@pytest.mark.parametrize(("version", "remedy"), [("0007", "run `rota migrate`"), ("9999", "upgrade Rota on this host")])
+def test_members_refuse_a_schema_that_they_cannot_use(store_url, broker_url, tmp_path, version, remedy):
+    with fleet_on(store_url, broker_url, tmp_path) as fleet:
+        fleet.db.execute("update rota.migration set version_num = %s", [version])
+        for member in (fleet.start("scheduler"), fleet.start("worker")):
+            assert member.wait(BOUND) == 3
+            assert remedy in fleet.log_of(member)
+        assert fleet.value("select count(*) from rota.handler") == 0
