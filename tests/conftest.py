@@ -114,21 +114,21 @@ def database_prefix(services: Urls) -> Iterator[str]:
         yield prefix
 
 
-@pytest.fixture(scope="session")
-def template_database(services: Urls, database_prefix: str) -> Iterator[str]:
-    """The name of the migrated database that serves as a template for the others. Each role has its documented rights there."""
+def migrate_with_roles(url: str, shared: str | None = None) -> None:
+    """Migrates a database as the documented owner, and gives each role its documented rights.
+
+    shared: the URL of a database that all test processes on this server use. They take turns with a lock there.
+    """
     from rota.sched.store import open_store  # noqa: PLC0415 - tests that need no store can run without it
 
-    name = f"{database_prefix}_template"
-    url = create_database(services.store, name)
     owner = trust.as_role("owner", url)
-    with psycopg.connect(services.store) as connection:
+    with psycopg.connect(shared or url) as connection:
         # The roles belong to the server, and all test processes start at the same time.
         connection.execute("select pg_advisory_xact_lock(1919251554)")
         for kind in trust.ROLES:
             if not connection.execute("select 1 from pg_roles where rolname = %s", [trust.role(kind)]).fetchone():
                 connection.execute(f"create role {trust.role(kind)} login password '{trust.role(kind)}'")
-        connection.execute(trust.grants("owner", name))
+        connection.execute(trust.grants("owner", urlsplit(url).path[1:]))
     with psycopg.connect(url) as connection:
         # Tests create the tables of handlers.
         users = f"{trust.role('owner')}, {trust.role('worker')}"
@@ -141,6 +141,13 @@ def template_database(services: Urls, database_prefix: str) -> Iterator[str]:
     with psycopg.connect(owner) as connection:
         for kind in ("worker", "client", "reader"):
             connection.execute(trust.grants(kind))
+
+
+@pytest.fixture(scope="session")
+def template_database(services: Urls, database_prefix: str) -> Iterator[str]:
+    """The name of the migrated database that serves as a template for the others. Each role has its documented rights there."""
+    name = f"{database_prefix}_template"
+    migrate_with_roles(create_database(services.store, name), services.store)
     yield name
     drop_database(services.store, name)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from servers import process
 
-from tests.conftest import BOUND
+from tests.conftest import BOUND, migrate_with_roles
 from tests.integration.conftest import fleet_on
 from tests.integration.test_monitor import read
 
@@ -28,6 +28,7 @@ def commands():
 def test_members_are_live_but_not_ready_while_postgres_is_away(make_postgres, broker_url, tmp_path):
     server, ports = make_postgres(), [process.free_port() for _ in range(3)]
     known = commands()
+    migrate_with_roles(server.url)
     with fleet_on(server.url, broker_url, tmp_path) as fleet:
         fleet.rota("migrate", *known.pop("migrate"))
         health = []

@@ -22,6 +22,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.store import open_store
 from sqlalchemy.orm import Session
 
+from tests import trust
 from tests.conftest import BOUND, ROOT
 from tests.integration.conftest import ROTA
 
@@ -104,11 +105,13 @@ def store(request, members, monkeypatch):
     """The URL of a store in which the shop runs."""
     if request.param == "servers":
         url = request.getfixturevalue("store_url")
+        # The administrator is named like Rota's schema, and would create the tables of the shop there.
+        monkeypatch.setenv("PGOPTIONS", "-c search_path=public")
         monkeypatch.setenv("ROTA_STORE", url)
         monkeypatch.setenv("ROTA_BROKER", request.getfixturevalue("broker_url"))
         assert members("apply", "shop:app", "--yes").wait() == 0
-        members("scheduler")
-        members("worker", "shop:app")
+        members("scheduler", ROTA_STORE=trust.as_role("owner", url))
+        members("worker", "shop:app", ROTA_STORE=trust.as_role("worker", url))
         return url
     members("dev", "shop.py")
     return f"sqlite:///{members.folder}/.rota/dev.db"

@@ -13,10 +13,9 @@ from socket import create_server
 
 from rota import Client
 from rota.sched.model.job import Call
-from rota.sched.store import open_store
 from servers import process
 
-from tests.conftest import BOUND
+from tests.conftest import BOUND, migrate_with_roles
 from tests.integration.conftest import fleet_on
 from tests.integration.test_web import console_of
 
@@ -69,7 +68,7 @@ def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url,
 
 def test_while_the_store_is_away_members_are_not_ready_but_need_no_restart(make_postgres, broker_url, tmp_path):
     database = make_postgres()
-    open_store(database.url).migrate()
+    migrate_with_roles(database.url)
     with fleet_on(database.url, broker_url, tmp_path) as fleet:
         ports = [process.free_port(), process.free_port()]
         fleet.env |= {"ROTA_LEASE": "2", "ROTA_BEAT": "0.5"}

@@ -47,3 +47,12 @@ def test_a_reader_can_look_and_not_change(store_url, rota):
 def test_a_worker_cannot_give_itself_rights_over_other_users(store_url):
     with psycopg.connect(trust.as_role("worker", store_url)) as db, pytest.raises(psycopg.errors.InsufficientPrivilege):
         db.execute("insert into rota.access select * from rota.access")
+
+
+def test_the_members_in_these_tests_have_the_documented_roles(fleet):
+    fleet.until_connected()
+    found = fleet.db.execute(
+        "select distinct rolname, rolsuper or rolcreatedb or rolcreaterole from pg_stat_activity join pg_roles on oid = usesysid"
+        " where datname = current_database() and application_name like 'rota %'"
+    )
+    assert sorted(found) == [(trust.role("owner"), False), (trust.role("worker"), False)]

@@ -5,8 +5,7 @@ from __future__ import annotations
 import re
 from contextlib import closing
 
-from rota.sched.store import open_store
-
+from tests.conftest import migrate_with_roles
 from tests.integration.conftest import fleet_on
 from tests.integration.terminal import Terminal
 
@@ -32,7 +31,7 @@ class Top(Terminal):
 
 def test_top_shows_outages_recovers_by_itself_and_restores_the_terminal(make_postgres, node, node_url, tmp_path):
     database = make_postgres()
-    open_store(database.url).migrate()
+    migrate_with_roles(database.url)
     with fleet_on(database.url, node_url, tmp_path) as fleet, closing(Top(fleet.env, "top")) as top:
         fleet.start("scheduler")
         fleet.until("the scheduler to be shown", lambda: "64 owned" in top.screen)
