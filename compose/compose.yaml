@@ -3,16 +3,18 @@
 #   docker compose -f compose/compose.yaml up --build --wait
 #
 # Docker publishes the servers on free ports of 127.0.0.1; `docker compose port` shows them, and ROTA_..._PORT fixes them.
-# The default passwords are for development only. Elsewhere, set ROTA_POSTGRES_PASSWORD and ROTA_RABBITMQ_PASSWORD to letters
-# and digits: compose puts them into URLs, and cannot escape other characters.
+# The default passwords are for development only. Elsewhere, set ROTA_POSTGRES_PASSWORD and ROTA_RABBITMQ_PASSWORD.
 
 name: rota
 
 x-member: &member
   image: ${ROTA_IMAGE:-rota:dev}
   environment:
-    ROTA_STORE: postgresql://rota:${ROTA_POSTGRES_PASSWORD:-rota}@postgres:5432/rota
-    ROTA_BROKER: amqp://rota:${ROTA_RABBITMQ_PASSWORD:-rota}@rabbitmq:5672/
+    ROTA_STORE: postgresql://rota@postgres:5432/rota
+    ROTA_BROKER: amqp://rota@rabbitmq:5672/
+    # The passwords are separate, because compose cannot escape them for a URL.
+    PGPASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
+    ROTA_BROKER_PASSWORD: ${ROTA_RABBITMQ_PASSWORD:-rota}
   init: true
   restart: unless-stopped
   # Longer than ROTA_DRAIN_TIMEOUT (30s), because the runs of a killed member must wait for recovery.

@@ -6,6 +6,7 @@ import re
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, fields
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import duration_text, seconds
@@ -48,6 +49,8 @@ class Settings:
     """URL of the store, such as `postgresql://rota:secret@127.0.0.1:5432/rota`."""
     broker: str = field(default="", repr=False)
     """URL of RabbitMQ, such as `amqp://rota:secret@127.0.0.1:5672/vhost`. `amqps://` uses TLS."""
+    broker_password: str = field(default="", repr=False)
+    """Password for a broker URL that names only a user, such as `amqp://rota@mq/`. Needs no escaping. Postgres has `PGPASSWORD`."""
     namespace: str = ""
     """Part of the names of all exchanges and queues. With different namespaces, several stores can share a vhost."""
     app: str = ""
@@ -110,6 +113,7 @@ class Settings:
             object.__setattr__(self, name, _names(getattr(self, name)))
         for queue in self.queues:
             check_name(queue, "queue")
+        object.__setattr__(self, "broker", _with_password(self.broker, self.broker_password))
         _check_namespace(self.namespace)
         if self.log_level not in LEVELS:
             raise UsageError(f"ROTA_LOG_LEVEL is {quoted(self.log_level)}: use one of {', '.join(LEVELS)}")
@@ -148,7 +152,7 @@ class Settings:
         value = asdict(self)
         for name in ("queues", "web_operators", "web_names"):
             value[name] = list(value[name])
-        for name in ("web_password", "web_read_password"):
+        for name in ("broker_password", "web_password", "web_read_password"):
             value[name] = "***" if masked and value[name] else value[name] or None
         for name in ("store", "broker"):
             url = value[name]
@@ -168,6 +172,13 @@ _EXAMPLES = {
 def _names(value: str | tuple[str, ...]) -> tuple[str, ...]:
     """Splits names that are separated by commas."""
     return tuple(value.replace(",", " ").split()) if isinstance(value, str) else value
+
+
+def _with_password(url: str, password: str) -> str:
+    """Adds the password to a URL that names only a user."""
+    if not password:
+        return url
+    return re.sub(r"^(\w+://[^:/@]+)@", rf"\1:{quote(password, safe='', errors='replace')}@", url)
 
 
 def _variable(name: str) -> str:

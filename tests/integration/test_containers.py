@@ -78,8 +78,8 @@ def stack(engine: None) -> Iterator[Stack]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("COMPOSE_PROJECT_NAME", IMAGE)
         patch.setenv("ROTA_IMAGE", IMAGE)
-        patch.setenv("ROTA_POSTGRES_PASSWORD", "pg42")
-        patch.setenv("ROTA_RABBITMQ_PASSWORD", "mq42")
+        patch.setenv("ROTA_POSTGRES_PASSWORD", "p@ss/w%rd: #1?")
+        patch.setenv("ROTA_RABBITMQ_PASSWORD", "p@ss/w%rd: #2?")
         found = Stack(ROOT, "compose/compose.yaml", build=True)
         found.stop()  # a killed test run may have left it
         with found:
@@ -141,8 +141,8 @@ def test_an_app_runs_in_an_image_that_is_built_as_the_guide_says(stack, tmp_path
     )
     (tmp_path / "billing.py").write_text(example[1])
     (tmp_path / "Dockerfile").write_text(dockerfile.replace("FROM rota", f"FROM {IMAGE}-base"))
-    urls = {name: stack.exec("worker-1", "printenv", name) for name in re.findall(r"^ROTA_\w+", settings, re.MULTILINE)}
-    (tmp_path / "rota.env").write_text("".join(f"{name}={url}" for name, url in urls.items()))
+    names = [*re.findall(r"^ROTA_\w+", settings, re.MULTILINE), "PGPASSWORD", "ROTA_BROKER_PASSWORD"]
+    (tmp_path / "rota.env").write_text("".join(f"{name}={stack.exec('worker-1', 'printenv', name)}" for name in names))
     # The stack has its own members. With a namespace of their own, the new ones would need another database.
     stack.run("stop", *MEMBERS)
     label = f"{IMAGE}-guide"

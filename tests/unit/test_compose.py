@@ -61,3 +61,7 @@ def test_the_build_context_contains_exactly_the_files_that_the_dockerfile_copies
     }
     ignored = (ROOT / ".dockerignore").read_text(encoding="utf-8").splitlines()
     assert copied == {line[1:] for line in ignored if line.startswith("!")}
+
+
+def test_no_url_contains_a_variable_because_compose_cannot_escape_it():
+    assert re.findall(r"://\S*\$\S*", FILE.read_text(encoding="utf-8")) == []

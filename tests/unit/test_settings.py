@@ -2,6 +2,7 @@
 
 import pytest
 from rota.sched.base.errors import UsageError
+from rota.sched.base.urls import parse_broker
 from rota.sched.member.settings import Settings
 
 
@@ -71,3 +72,14 @@ def test_passwords_are_masked_in_printed_settings():
     assert "s3cret" not in str(shown)
     assert "rota" in shown["store"]
     assert Settings().to_json()["store"] is None
+
+
+def test_the_password_of_the_broker_needs_no_escaping_in_its_own_variable():
+    password = r"s3cret @/:%41#?\1 é"
+    found = Settings.from_env({"ROTA_BROKER": "amqp://rota@h/", "ROTA_BROKER_PASSWORD": password})
+    assert parse_broker(found.broker).password == password
+    assert "s3cret" not in f"{found} {found.to_json()}"
+
+
+def test_a_password_in_the_url_wins():
+    assert Settings(broker="amqp://rota:own@h/", broker_password="other").broker == "amqp://rota:own@h/"
