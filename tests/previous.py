@@ -1,6 +1,6 @@
 """The previous release of Rota: the newest one whose commit CHANGELOG.md names.
 
-previous.py FOLDER    replaces the folder with the files of that release
+previous.py FOLDER    replaces the folder with the release's files
 """
 
 import re

@@ -38,6 +38,7 @@ nav:
   - Explanation:
       - docs/explanation/how-it-works.md
       - docs/explanation/promises.md
+      - docs/explanation/stability.md
       - docs/explanation/time.md
       - docs/explanation/comparison.md
       - docs/explanation/protocol.md

@@ -15,7 +15,7 @@ from rota.sched.store.postgres import migrations, schema
 from rota.sched.store.postgres.link import translate
 
 TRIES = 30
-"""How often a migration tries to lock its tables."""
+"""A migration gives up after this many tries to lock its tables."""
 
 PAUSE_SECONDS = 1.5
 """The time between two tries, in which members catch up."""
