@@ -155,6 +155,8 @@ def test_an_app_runs_in_an_image_that_is_built_as_the_guide_says(stack, tmp_path
             done = subprocess.run(["bash", "-ec", script], cwd=folder, capture_output=True, text=True, check=False)
             assert done.returncode == 0, done.stderr[-4000:]
         worker = docker("ps", "--quiet", "--latest", "--filter", f"label={label}").strip()
+        known = ["psql", "-U", "rota", "-Atc", "select name from rota.handler"]
+        assert process.wait_until(lambda: "send_invoice" in stack.exec("postgres", *known), BOUND, every=1)
         submit = ["rota", "submit", "send_invoice", "--args", '{"invoice_id": 7}', "--wait", "60s"]
         assert "invoice 7 sent, attempt 1" in docker("exec", worker, *submit)
     finally:

@@ -223,6 +223,12 @@ def test_readers_strangers_and_other_sites_change_nothing(fleet, browser):
     def login(password):
         return {"Authorization": "Basic " + base64.b64encode(f"ann:{password}".encode()).decode()}
 
+    def last_redirect():
+        """A slow command first leads to a page on which the user waits for it."""
+        if (place := console.headers["Location"]).startswith("/work?"):
+            fleet.until("the command", lambda: console.send(place, **login("operator's"))[0] == 303)
+        return console.headers["Location"]
+
     form = {"do": "pause", "id": "hourly", "back": "/", "token": "t"}
     with console_of(fleet, "--listen", "0.0.0.0:0", **passwords) as console:
         assert console.send("/")[0] == 401
@@ -240,10 +246,10 @@ def test_readers_strangers_and_other_sites_change_nothing(fleet, browser):
             assert console.send("/do", form, **login("operator's"), **site)[0] == 403
         assert not fleet.value("select paused from rota.job")
         assert console.send("/do", form, **login("operator's"), Sec_Fetch_Site="same-origin")[0] == 303
+        assert last_redirect() == "/?done=t"
         assert fleet.value("select paused_by like 'ann@%%' from rota.job")
-        assert console.headers["Location"] == "/?done=t"
         assert console.send("/do", {**form, "back": "//evil.example", "token": "u"}, **login("operator's"))[0] == 303
-        assert console.headers["Location"] == "/?done=u"
+        assert last_redirect() == "/?done=u"
         assert "default-src 'none'" in console.headers["Content-Security-Policy"]
     proxy = {"ROTA_WEB_USER_HEADER": "X-User", "ROTA_WEB_OPERATORS": "ann"}
     with console_of(fleet, **proxy) as console:
