@@ -21,7 +21,8 @@ def unpack(folder: Path) -> None:
         raise LookupError("CHANGELOG.md names no commit of a release")
     if not shutil.which("git"):
         raise LookupError("git is not installed")
-    archive = subprocess.run(["git", "archive", named[1]], cwd=ROOT, capture_output=True, check=False)
+    command = ["git", "--git-dir=.git", "archive", named[1]]  # not the repository of a parent folder
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         raise LookupError(f"this clone lacks the previous release, commit {named[1]}: try `git fetch --unshallow`")
     shutil.rmtree(folder, ignore_errors=True)

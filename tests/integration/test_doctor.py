@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pika
 import psycopg
 import pytest
-from rota import Client
+from rota import Client, __version__
 from rota.cli.examine import examine
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.rabbitmq import policies
@@ -19,7 +19,7 @@ from rota.sched.model.names import HandlerRow
 from rota.sched.store.postgres.days import make_history
 from rota.sched.store.postgres.health import id_check
 
-from tests.conftest import BOUND
+from tests.conftest import BOUND, NEXT
 from tests.field.broker import channel
 from tests.field.test_dlq import set_policy
 
@@ -174,6 +174,10 @@ def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet):
     def healthy(after):
         fleet.until(f"a healthy stack after {after}, not {problems()}", lambda: not problems())
 
+    if NEXT:  # members of two releases are one of the twelve faults
+        fleet.until("both members", lambda: fleet.value("select count(*) from rota.member") == 2)
+        assert "members" in problems()
+        fleet.db.execute("update rota.member set version = %s", [__version__])
     healthy("its start")
     for name, (seed, undo) in SEEDED.items():
         fleet.db.execute(seed)
