@@ -143,7 +143,7 @@ def policy(
     expect: Duration | None = None,
 ) -> Policy:
     """Creates a job's policy from the options of a submit. Raises UsageError for invalid values."""
-    if retry is timeout is expires is expect is None:
+    if retry is None and timeout is None and expires is None and expect is None:
         return NO_POLICY
     return Policy(
         _numbers(retry), positive(timeout, "timeout"), positive(expires, "expires"), positive(expect, "expect")

@@ -131,7 +131,10 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
         same = (call.handler, call.queue, id(when), current()) if isinstance(call, Call) and not options else None
         try:
             if same is not None and same == last:
-                jobs.append(NewJob(new_job_id(), *jobs[-1][1:3], args_text(call.args), *jobs[-1][4:]))
+                like = jobs[-1]
+                jobs.append(
+                    NewJob(new_job_id(), like.queue, like.handler, args_text(call.args), when, "", policy=like.policy)
+                )
             else:
                 jobs.append(new_job(call, when, **options))
             last = same

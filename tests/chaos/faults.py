@@ -5,7 +5,6 @@ Each fault first submits its bait: jobs that it can hit. Then it waits for a lim
 
 from __future__ import annotations
 
-import json
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,6 +14,7 @@ import clocks
 import pika
 from pika.exceptions import AMQPError
 from plan import LEASE, QUEUES
+from rota.sched.broker.work import decode
 from servers.small_disk import SmallDiskPostgres
 
 if TYPE_CHECKING:
@@ -228,7 +228,7 @@ class Faults:
                 channel = connection.channel()
                 channel.confirm_delivery()
                 messages = _take(channel, queue, 1 + int(fault.amount * 20))
-                self._aim(hit, OF_JOBS, [json.loads(body)["job_id"] for _, body in messages])
+                self._aim(hit, OF_JOBS, [work.job_id for _, body in messages for work in decode(body)])
                 tamper(channel, queue, messages)
                 hit.what = f"{len(messages)}"
             finally:

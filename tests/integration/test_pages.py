@@ -5,7 +5,7 @@ file name (`# billing.py`) is saved as that file. `rota dev`, and processes that
 ends.
 
     <!-- test: until COMMAND -->    runs the command again and again, until it succeeds, before the next block
-    <!-- test: skip REASON -->      does not run the next block
+    <!-- test: skip REASON -->      only checks the syntax of the next block
 """
 
 from __future__ import annotations
@@ -103,6 +103,13 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
             del sys.modules[name]
 
 
+def check_syntax(language: str, code: str, where: str) -> None:
+    if language == "python":
+        ast.parse(code, where)
+    else:
+        assert subprocess.run(["bash", "-n", "-c", code], check=False).returncode == 0, where
+
+
 def run_python(code: str, scope: dict[str, Any], where: str) -> None:
     if ">>>" in code:
         test = doctest.DocTestParser().get_doctest(code, scope, where, None, None)
@@ -127,6 +134,7 @@ def test_every_code_block_runs(page, folder, monkeypatch, request):
             note, text, language, code = block.groups()
             where = f"{name_of(page)}, line {block.string[: block.start(4)].count(chr(10))}"
             if note == "skip":
+                check_syntax(language, code, where)
                 continue
             if note == "until":
                 end = time.monotonic() + BOUND
