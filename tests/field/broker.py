@@ -8,6 +8,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 import pika
 from rota.sched.broker.topology import Queue, shared_topology
+from rota.sched.broker.work import decode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,3 +46,10 @@ def ready(broker_url: str, *queues: str) -> int | None:
         except pika.exceptions.ChannelClosedByBroker:
             return None
         return sum(found)
+
+
+def ready_runs(broker_url: str, queue: str) -> int:
+    """The number of runs in the ready messages of a work queue. The messages return when the connection closes."""
+    messages = ready(broker_url, queue) or 0
+    with channel(broker_url) as opened:
+        return sum(len(decode(body)) for _ in range(messages) if (body := opened.basic_get(queue)[2]))

@@ -10,6 +10,8 @@ from rota import Client
 from rota.sched.broker.work import encode
 from rota.sched.model.run import Dispatch
 
+from tests.field.broker import ready_runs
+
 POINTS = ("before the effect", "before the commit", "before the ack", "never")
 
 
@@ -62,7 +64,8 @@ def test_eoe_04_increments_add_up_despite_copied_messages_and_killed_workers(fie
     field.start("scheduler")
     with Client.open(field.store) as client:
         client.submit_many([credit.call() for _ in range(jobs)])
-        field.until("all to be published", lambda: waiting(field) == jobs)
+        field.until("all to be claimed", lambda: field.value("select count(*) from rota.run") == jobs)
+        field.until("all to be published", lambda: ready_runs(field.env["ROTA_BROKER"], "rota.q.field") == jobs)
         publish_again(field, copies)
         worker = field.start("worker")
         field.until("some to end", lambda: field.value("select n from field_balance") > jobs // 4)
@@ -72,14 +75,6 @@ def test_eoe_04_increments_add_up_despite_copied_messages_and_killed_workers(fie
     field.until("the copies to be settled", lambda: unsettled(field) == 0)
     assert field.value("select n from field_balance") == jobs
     assert field.value("select count(*) from rota.history where outcome = 'succeeded'") == jobs
-
-
-def waiting(field):
-    """Like `unsettled`, for a queue that may not exist yet. It is declared after the first claim, before the first publish."""
-    try:
-        return unsettled(field)
-    except pika.exceptions.ChannelClosedByBroker:
-        return 0
 
 
 def publish_again(field, number):

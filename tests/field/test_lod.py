@@ -15,7 +15,7 @@ from rota.sched.timing.schedule import cron, every
 from rota.sched.timing.ticks import jitter_of, next_tick
 
 from tests.clock import clock_of
-from tests.field.broker import ready
+from tests.field.broker import ready_runs
 
 HOUR = datetime(2027, 1, 1, 9, tzinfo=UTC)
 
@@ -61,7 +61,8 @@ def test_lod_01_ten_thousand_schedules_for_the_same_instant_are_published_soon_a
     assert clock.now < minute, "all of them are stored in time"
     clock.set(minute)
     queue = work_queue(field.value("select min(queue) from rota.job"))
-    field.until("all to be published", lambda: ready(field.env["ROTA_BROKER"], queue) == 10_000)
+    field.until("all to be claimed", lambda: field.value("select count(*) from rota.run") == 10_000)
+    field.until("all to be published", lambda: ready_runs(field.env["ROTA_BROKER"], queue) == 10_000)
     ((late, runs),) = field.db.execute("select max(claimed_at) - min(due_at), count(*) from rota.run").fetchall()
     assert runs == 10_000
     assert late < timedelta(seconds=100), "the reconciler, which needs two minutes, must find none"

@@ -1,4 +1,4 @@
-"""Each run of a bundle keeps all its promises, whatever happens to its neighbours."""
+"""Each run of a bundle keeps all its promises, even if its neighbours fail."""
 
 from contextlib import closing, contextmanager
 from pathlib import Path

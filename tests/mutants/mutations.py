@@ -324,13 +324,13 @@ MUTATIONS = (
     # Bundles.
     Mutation(
         "bundle-acked-with-its-first-run",
-        "a worker acknowledges a bundle while other runs still need it",
+        0,
         (Edit(MESSAGES, "            if job.bundle.open:\n", "            if False:\n"),),
         (UNIT_BUNDLES + "test_a_bundle_is_acknowledged_when_its_last_run_has_ended",),
     ),
     Mutation(
         "dead-run-rejects-its-bundle",
-        "a dead run takes the message of its neighbours away",
+        0,
         (
             Edit(
                 MESSAGES,
@@ -342,37 +342,37 @@ MUTATIONS = (
     ),
     Mutation(
         "part-returns-the-whole-bundle",
-        "one run that is handed back returns its running neighbours, too",
+        0,
         (Edit(MESSAGES, "leaving[job.bundle] == job.bundle.size", "True"),),
         (UNIT_BUNDLES + "test_a_run_that_continues_leaves_its_bundle_with_a_confirmed_message",),
     ),
     Mutation(
         "bundles-are-never-unpacked",
-        "long runs wait behind each other in one worker",
+        0,
         (Edit(PIPELINE, "job.bundle is not None and job.arrived <= before", "False"),),
         (UNIT_BUNDLES + "test_runs_that_wait_too_long_return_as_single_messages",),
     ),
     Mutation(
         "unpacks-during-an-alarm",
-        "runs can neither leave nor start while RabbitMQ blocks publishers",
+        0,
         (Edit(PIPELINE, "self.publisher.up and not self.publisher.blocked", "True"),),
         (UNIT_BUNDLES + "test_bundled_runs_stay_while_the_broker_blocks_publishers",),
     ),
     Mutation(
         "confirm-counts-for-one-run",
-        "the watermark stops at the second run of a bundle",
+        0,
         (Edit(DISPATCH, "confirm(*[run.dispatch for run in runs])", "confirm(number)"),),
         (UNIT_BUNDLES + "test_a_confirm_counts_for_all_runs_of_a_bundle",),
     ),
     Mutation(
         "cap-counts-messages",
-        "bundles make the cap of a queue fifty times as large",
+        0,
         (Edit("sched/scheduler/depths.py", "sum(waiting) + q.ready - len(waiting)", "q.ready"),),
         (UNIT_BUNDLES + "test_the_cap_of_a_queue_counts_runs",),
     ),
     Mutation(
         "collector-repairs-one-run",
-        "the other runs of a dead-lettered bundle have no message",
+        0,
         (Edit(COLLECTOR, "for work in runs]", "for work in runs[:1]]"),),
         (INGEST + "test_each_run_of_a_dead_lettered_bundle_is_dispatched_again",),
     ),
@@ -535,8 +535,8 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "(delete from rota.job j using due x where {SAME_JOB} returning j.*)",
-                "(select j.* from rota.job j, due x where {SAME_JOB})",
+                "delete from rota.job j using due x where {SAME_JOB}\n  returning j.id,",
+                "select j.* from rota.job j, due x where {SAME_JOB} --",
             ),
         ),
         (CONFORMANCE + "test_a_due_job_is_claimed_once", MACHINE),
