@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import rota.sched.store.postgres.store  # noqa: F401 - like the peers, import the driver before the clock starts
 from rota import App, Client, at
 from tally import ARGS, handled
 
