@@ -316,3 +316,13 @@ def test_fire_survives_a_deadlock(house):
     house.sql(DEADLOCK.format("insert on rota.run"))
     house.run(house.store.claim(scheduler, (), 10))
     assert [d.job_id for d in house.run(house.store.fire(scheduler, 10)).dispatches] == [job.id]
+
+
+def test_a_scheduler_never_sleeps_before_it_has_asked_for_notifications(house):
+    """A poll right after a claim says that the scheduler is awake. If it slept then, new jobs would wait for a second."""
+    member = house.run(house.store.join(NewMember("scheduler", "h", 1, "0")))
+    house.submit()
+    assert house.run(house.store.claim(member, (), 10)).dispatches
+    house.store.scheduler(member).poll_at = 0.0  # as after a late notification
+    assert any(house.run(house.store.claim(member, (), 10)).wait for _ in range(100))
+    assert house.sql("select wakes_at > clock_timestamp() from rota.member") == [(True,)]

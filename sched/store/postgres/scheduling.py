@@ -276,10 +276,11 @@ class SchedulingStatements:
         if busy and limit:
             yield from _take(me, limit)
         dispatches, me.taken = me.taken, []
+        announced = me.idle  # only the poll of an idle scheduler sets `wakes_at`
         me.idle, me.moved = not me.moved, False
         if not me.idle:
             me.pause = LOCKED_SECONDS
-        if not me.idle or me.firing or not polled:
+        if not me.idle or me.firing or not announced:
             wait = 0.0
         elif busy:  # the poll found due rows, so other sessions must have locked them
             wait, me.pause = me.pause, min(POLL_SECONDS, me.pause * 2)
