@@ -107,6 +107,7 @@ class Executor:
                 if error is None or not (attempt in self._called or attempt in self._tasks):
                     continue
                 attempt.given_up = True
+                attempt.took = now - (attempt.started or attempt.began)
                 self.stuck.add(attempt)
             log.error(
                 "run %s: giving up on its handler, which does not end after its timeout or cancel", attempt.run.key
