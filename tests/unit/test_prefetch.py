@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota.sched.member.settings import Settings
-from rota.workers.prefetch import WIDE, Prefetch, wanted
+from rota.workers.prefetch import UNPACK_SECONDS, WIDE, Prefetch, wanted
 
 
 def test_prefetch_starts_at_the_users_number_or_at_two_for_each_slot():
@@ -87,3 +87,11 @@ async def test_a_full_worker_returns_waiting_messages_and_consumes_one_at_a_time
         bench.calls.clear()
         await bench.prefetch._adapt(full=full)
         assert bench.calls[: len(expected)] == expected
+
+
+async def test_a_worker_unpacks_bundles_that_have_waited_and_all_of_them_if_it_is_full():
+    bench, ages = Bench(), []
+    bench.pipeline.unpack = ages.append
+    for full in (False, True):
+        await bench.prefetch._adapt(full=full)
+    assert ages == [UNPACK_SECONDS, 0.0]

@@ -240,3 +240,18 @@ fitting = (
 def test_arguments_are_rejected_exactly_when_json_schema_rejects_them(args):
     schema = schema_of(shapes)
     assert (fault(schema, args) is None) == Draft202012Validator(schema).is_valid(args)
+
+
+ARGUMENTS = [7, True, 1.0, 1 << 2000, "a", "\0", "\ud800", "é", None]
+
+
+@pytest.mark.parametrize("name", ["n", "text", "kind", "unknown"])
+def test_the_quick_check_accepts_only_calls_that_the_full_checks_accept(name):
+    def work(n: int, text: str = "", kind: Literal["x"] = "x") -> None: ...
+
+    quick, full = App("quick").handler(work), App("full").handler(work)
+    full._surely_valid = lambda _: False
+    assert quick._surely_valid({"n": 1, "text": "a"})
+    for args in [{**others, name: value} for value in ARGUMENTS for others in ({}, {"n": 1})]:
+        if quick._surely_valid(args):
+            assert quick.call(**args).args == full.call(**args).args
