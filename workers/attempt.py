@@ -37,8 +37,6 @@ _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
 """The longest message and the longest traceback of an error that the store keeps, in characters."""
 _NUL = re.compile(r"(?<!\\)((?:\\\\)*)\\u0000")
 """Matches an escaped NUL in JSON text. After an odd number of backslashes, `\\u0000` is not one."""
-_parse = json.JSONDecoder().raw_decode
-"""Takes half the time of `json.loads`, which looks for white space with regular expressions."""
 
 
 @dataclass(eq=False, slots=True)
@@ -105,7 +103,7 @@ class Attempt:
     def arguments(self) -> dict[str, Any]:
         """Returns the arguments by name. Raises NoRetry if the stored arguments are invalid."""
         try:
-            args, _ = _parse(self.run.args.lstrip())
+            args = json.loads(self.run.args)
         except (ValueError, RecursionError) as error:
             raise NoRetry(f"the stored args cannot be read: {error}") from None
         if not isinstance(args, dict):
@@ -206,7 +204,7 @@ def success(attempt: Attempt, value: Any = None) -> End:
     if attempt.result is not None:
         (value,) = attempt.result
     if value is None:
-        return End(attempt.run.key, attempt.run.fence, "succeeded")
+        return attempt.end("succeeded")
     try:
         text = json.dumps(value, ensure_ascii=False, allow_nan=False)
     except (TypeError, ValueError, RecursionError) as error:

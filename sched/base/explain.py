@@ -44,9 +44,8 @@ def check_json(value: object, path: str, depth: int = 0) -> None:
         for key, item in value.items():
             if not isinstance(key, str):
                 raise UsageError(f"{path} has the key {quoted(key)}: keys of JSON objects are text, use str(...)")
-            if depth or not (is_simple(key) and is_simple(item)):
-                check_storable(key, f"a key of {path}")
-                check_json(item, f"{path}.{key}", depth + 1)
+            check_storable(key, f"a key of {path}")
+            check_json(item, f"{path}.{key}", depth + 1)
     elif isinstance(value, str):
         check_storable(value, path)
     elif value is not None:

@@ -109,7 +109,7 @@ def bind(signature: inspect.Signature, name: str, args: tuple[Any, ...], kwargs:
 def quick_check(schema: Mapping[str, Any]) -> Callable[[dict[str, Any]], bool]:
     """Returns a function that recognizes the most common valid arguments: text and whole numbers where the schema wants them.
 
-    It takes a tenth of the time of the full checks. If it returns False, those have to decide.
+    If it returns False, the full checks decide. They take much longer.
     """
     kinds = {name: kind for name, each in schema["properties"].items() for kind in (int, str) if each == _SIMPLE[kind]}
     required = set(schema["required"])

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import threading
 import time
-from bisect import bisect_right
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, get_args
 
@@ -101,13 +100,9 @@ class Stats:
 
     def observe(self, lag: Lag, seconds: Iterable[float]) -> None:
         """Adds measured lags to their histogram."""
-        values, first = sorted(seconds), 0
+        buckets = [bucket(each) for each in seconds]
         with self._lock:
-            while first < len(values):  # the lags of a batch fall into few buckets
-                number = bucket(values[first])
-                end = bisect_right(values, number, first, key=bucket)
-                self._windows[0][lag][number] += end - first
-                first = end
+            self._windows[0][lag].update(buckets)
 
     def set(self, name: str, value: Any) -> None:
         """Sets a gauge to its current value."""

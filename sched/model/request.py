@@ -127,7 +127,7 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
             call, when, options = item.call, item.when, item.options
         else:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, now)
-        # Most jobs differ from the one before only in their arguments. The other checks would take as long again.
+        # Most jobs differ from the one before only in their arguments. They need no other check.
         same = (call.handler, call.queue, id(when), current()) if isinstance(call, Call) and not options else None
         try:
             if same is not None and same == last:

@@ -4,6 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
+from rota import NoRetry
 from rota.sched.base.errors import Superseded, Unreachable, UsageError
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
@@ -399,3 +400,10 @@ def test_a_run_that_may_harm_its_worker_is_isolated():
         attempt.handler.isolate = None
         attempt.run = a_begun_run(**fields)
         assert attempt.isolated == isolated
+
+
+def test_stored_arguments_with_text_after_the_object_are_rejected():
+    attempt = a_delivered_attempt()
+    attempt.run = attempt.run._replace(args='{"cents": 1}, "to": "ann"}')
+    with pytest.raises(NoRetry, match="cannot be read"):
+        attempt.arguments()

@@ -27,11 +27,8 @@ def array(values: Iterable[object]) -> str:
 
 def quoted(values: Iterable[str]) -> str:
     """Like `array`, for any text."""
-    texts = list(values)
-    escaped = "\0".join(texts).replace("\\", "\\\\").replace('"', '\\"')
-    if escaped.count("\0") != len(texts) - 1:  # no text at all, or one with a NUL, which the driver has to reject
-        return f"{{{escaped}}}"
-    return '{"' + escaped.replace("\0", '","') + '"}'
+    escaped = (value.replace("\\", "\\\\").replace('"', '\\"') for value in values)
+    return array(f'"{value}"' for value in escaped)
 
 
 def sparse(values: Sequence[object]) -> list[object] | None:
