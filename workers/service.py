@@ -9,7 +9,6 @@ heartbeats, and handlers use additional ones. `pipeline.py` describes how a run 
 from __future__ import annotations
 
 import asyncio
-import gc
 import logging
 import time
 from contextlib import AsyncExitStack
@@ -54,8 +53,6 @@ def run_worker(settings: Settings, app: App, prepare: Callable[[], None] | None 
     another store. Later, the worker waits until both are usable again.
     """
     worker = Worker(settings, app, prepare)
-    # Python looks for cycles after 700 new objects, so it would examine each batch of runs again and again.
-    gc.set_threshold(max(20_000, gc.get_threshold()[0]))
     with asyncio.Runner() as runner:
         try:
             code = runner.run(_until_signal(worker))
