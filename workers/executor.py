@@ -182,16 +182,19 @@ class Executor:
         attempt.started = time.monotonic()
         value: Any = None
         error: BaseException | None = None
+        limit = None
         try:
-            async with asyncio.timeout(None if attempt.isolated else attempt.timeout) as limit:
-                if attempt.isolated:
-                    value = await self.isolated.run(attempt)
-                else:
+            if attempt.isolated:
+                value = await self.isolated.run(attempt)
+            elif attempt.timeout is None:
+                value = await self.context(attempt).call()
+            else:
+                async with asyncio.timeout(attempt.timeout) as limit:
                     value = await self.context(attempt).call()
         except asyncio.CancelledError as raised:
             error = raised
         except BaseException as raised:  # noqa: BLE001 - as above
-            error = _timed_out(attempt) if limit.expired() else raised
+            error = _timed_out(attempt) if limit and limit.expired() else raised
         self._tasks.pop(attempt, None)
         self._report((attempt, value, error))
 
