@@ -187,7 +187,9 @@ class Pipeline:
                 self._wake.clear()
                 if self.waiting:
                     self.stirred.set()
-                await set_within(self._wake, 1.0)
+                    await set_within(self._wake, 1.0)
+                else:
+                    await self._wake.wait()
 
     async def _begin(self, batch: dict[RunKey, Job]) -> None:
         """Begins a batch of runs and passes them to the executor. Settles the messages of runs that did not begin."""

@@ -78,7 +78,8 @@ class Prefetch:
                 await self._start()
             await asyncio.sleep(0.1)
             if full or not self.pipeline.waiting:
-                await set_within(self.pipeline.stirred, min(2.0, max(0.0, self.trust.left)))
+                settled = self.pipeline.idle and set(self._held.values()) == {self.least}
+                await set_within(self.pipeline.stirred, min(10.0 if settled else 2.0, max(0.0, self.trust.left)))
                 self.pipeline.stirred.clear()
 
     async def _start(self) -> None:

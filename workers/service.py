@@ -28,7 +28,7 @@ from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from rota.workers.blocked import WorkerHeartbeat
 from rota.workers.context import Pools, RunContext
-from rota.workers.executor import Executor
+from rota.workers.executor import PATIENCE, Executor
 from rota.workers.isolated import Isolated, until
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
@@ -205,7 +205,7 @@ class Worker:
                 asyncio.wait([beginning, ending], return_when=asyncio.FIRST_COMPLETED),
                 Prefetch(self._consumer, pipeline, trust, self._queues, settings).run(),
                 self._compare_often(pipeline),
-                every(1.0, lambda: self._give_up_overdue(pipeline, stop)),
+                self._watch_handlers(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), self._announce_again),
                 every(min(10.0, settings.longest_hold / 4), lambda: self._guard(pipeline)),
             )
@@ -236,6 +236,11 @@ class Worker:
             if await set_within(self._cancel_requested, self._settings.beat):
                 await asyncio.sleep(0.05)  # collects further requests
                 self._cancel_requested.clear()
+
+    async def _watch_handlers(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
+        while True:
+            await self._give_up_overdue(pipeline, stop)
+            await asyncio.sleep(PATIENCE if pipeline.idle else 1.0)  # no new run can be overdue sooner
 
     async def _give_up_overdue(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         """Gives up on handlers that do not end.

@@ -78,6 +78,9 @@ class Dispatcher:
         """The keys to publish again after a pause."""
         self._confirmed = asyncio.Event()
         self._closed = False
+        self._active = asyncio.Event()
+        """Clear while the store is quiet."""
+        self._active.set()
         self.wake = asyncio.Event()
         """Set when the next round should start at once."""
         self.bundler = Bundler(depths, bundle)
@@ -119,8 +122,12 @@ class Dispatcher:
         await self._publish_all()
         limit = min(self._batch, self.room)
         if not limit:
+            self._active.set()
             return 0, FULL_SECONDS
         claimed = await self._link.run(self._store.claim(self._member, self._depths.closed, limit))
+        self._active.set()  # ends all pauses, even if it is cleared at once
+        if claimed.quiet:
+            self._active.clear()
         if claimed.queues is not None:
             self._depths.know(claimed.queues)
         await self.dispatch(claimed.dispatches)
@@ -131,6 +138,10 @@ class Dispatcher:
             await self.dispatch(fired.dispatches)
             moved += len(fired.dispatches)
         return moved, claimed.wait
+
+    async def pause(self, seconds: float) -> None:
+        """Sleeps between two rounds of another duty: for `seconds`, or until the next claim while the store is quiet."""
+        await (asyncio.sleep(seconds) if self._active.is_set() else self._active.wait())
 
     def _count(self, fired: Fired) -> None:
         for job_id, reason in fired.broken:

@@ -152,10 +152,10 @@ class Scheduler:
                 stop.wait(),
                 heart.lost.wait(),
                 dispatcher.run(STUCK_SECONDS),
-                self._measure(),
+                self._measure(dispatcher),
                 every(settings.beat, lambda: self._read_run_lengths(dispatcher.bundler)),
                 every(settings.beat, self._sweep),
-                every(EVENT_SECONDS, lambda: self._publish_events(member)),
+                self._publish_events(member, dispatcher),
                 every(HOUSE_SECONDS, self._keep_house),
             )
             if stop.is_set():
@@ -185,7 +185,7 @@ class Scheduler:
             hint = Outgoing(CONTROL, "", job_id.encode(), new_job_id(), type="cancel", mandatory=False)
             self._publisher.publish(hint, lambda _: None)
 
-    async def _measure(self) -> None:
+    async def _measure(self, dispatcher: Dispatcher) -> None:
         """Queries the depths of queues, four times as often near their cap. Otherwise the cap would limit the runs per second."""
         for filling in itertools.cycle((False, True, True, True)):
             if self._publisher.up:
@@ -193,7 +193,7 @@ class Scheduler:
                 await self._tolerant("depths", self._depths.refresh(self._publisher, filling=filling))
                 if closed - self._depths.closed:
                     self._wake()
-            await asyncio.sleep(DEPTH_SECONDS / 4)
+            await dispatcher.pause(DEPTH_SECONDS / 4)
 
     async def _read_run_lengths(self, bundler: Bundler) -> None:
         if not bundler.busy:
@@ -229,8 +229,10 @@ class Scheduler:
             log.error("run %s is dead: %s", death.key, death.reason)
         self._wake()
 
-    async def _publish_events(self, member: int) -> None:
-        await self._tolerant("events", publish_events(self._store, self._command_link, self._publisher, member))
+    async def _publish_events(self, member: int, dispatcher: Dispatcher) -> None:
+        while True:
+            await self._tolerant("events", publish_events(self._store, self._command_link, self._publisher, member))
+            await dispatcher.pause(EVENT_SECONDS)
 
     async def _keep_house(self) -> None:
         """Runs one round of housekeeping. It has its own connection, so that waiting for locks does not delay claims."""

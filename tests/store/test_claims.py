@@ -326,3 +326,46 @@ def test_a_scheduler_never_sleeps_before_it_has_asked_for_notifications(house):
     house.store.scheduler(member).poll_at = 0.0  # as after a late notification
     assert any(house.run(house.store.claim(member, (), 10)).wait for _ in range(100))
     assert house.sql("select wakes_at > clock_timestamp() from rota.member") == [(True,)]
+
+
+@pytest.fixture
+def quiet(house):
+    """Returns a claim of a scheduler whose last activity was long ago."""
+    house.submit(house.job(when=Once(after=3600)))
+    house.store.listening = True
+    member = house.join()
+
+    def claim(closed=()):
+        house.run(house.store.claim(member, closed, 10))
+        house.store.scheduler(member).quiet_at -= scheduling.QUIET_SECONDS
+        return house.run(house.store.claim(member, closed, 10))
+
+    return claim
+
+
+def test_a_quiet_scheduler_polls_less_often(quiet):
+    claimed = quiet()
+    assert claimed.quiet
+    assert claimed.wait == pytest.approx(scheduling.MAX_PAUSE)
+
+
+@pytest.mark.parametrize("reason", ["no notifications", "a running run", "a job that is due soon", "a full queue"])
+def test_a_scheduler_is_not_quiet_with(reason, house, quiet):
+    house.store.listening = reason != "no notifications"
+    if reason == "a running run":
+        house.run(house.store.beat(house.join("worker"), {"running": 1}, None))
+    if reason == "a job that is due soon":
+        house.submit(house.job(when=Once(after=9)))
+    assert not quiet(["mail"] if reason == "a full queue" else ()).quiet
+
+
+async def test_a_sweep_of_another_scheduler_wakes_a_sleeping_one(house, store_url, monkeypatch):
+    monkeypatch.setattr(scheduling, "POLL_SECONDS", 1000.0)
+    monkeypatch.setattr(scheduling, "MAX_PAUSE", 1000.0)
+    *_, begun = house.started()
+    house.sql("update rota.member set state = 'dead', ended_at = now()")
+    async with watching(house, store_url) as watch:
+        await watch.until_asleep()
+        await asyncio.sleep(0.5)  # lets the polls of its start pass
+        assert house.run(house.store.sweep(30.0, [], 120.0)).requeued == 1
+        await watch.until_found(begun.key.job_id)

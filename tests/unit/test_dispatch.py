@@ -182,6 +182,17 @@ async def test_a_returned_message_wakes_a_sleeping_scheduler(monkeypatch):
     running.cancel()
 
 
+async def test_while_the_store_is_quiet_other_duties_pause_until_the_next_claim():
+    quiet = Claimed([], 5.0, firing=False, queues=None, quiet=True)
+    dispatcher = a_dispatcher(ScriptedLink(claim=quiet), SilentPublisher())
+    await dispatcher.round()
+    pause = asyncio.create_task(dispatcher.pause(0))
+    await asyncio.sleep(0.05)
+    assert not pause.done()
+    await dispatcher.round()
+    await asyncio.wait_for(pause, BOUND)
+
+
 async def test_a_round_that_hangs_ends_the_membership():
     async def hang(*_):
         await asyncio.Event().wait()

@@ -19,7 +19,18 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.ledger import DOUBTS, LOST_MESSAGES
 from rota.sched.model.run import Death
 from rota.sched.model.states import lose
-from rota.sched.store.postgres.text import ALIVE, DEAD, DEATH, DIED_AGAIN, HELD, PAST, SAME_RUN, tick, with_error
+from rota.sched.store.postgres.text import (
+    ALIVE,
+    DEAD,
+    DEATH,
+    DIED_AGAIN,
+    HELD,
+    PAST,
+    SAME_RUN,
+    WAKE_CHANNEL,
+    tick,
+    with_error,
+)
 from rota.sched.store.transaction import Query, Rows, Steps, transaction
 from rota.sched.store.values import Swept
 
@@ -206,6 +217,8 @@ class DutyStatements:
             done[event] = yield Query(_MOVES[event], _named(refs, event))
         if len(found) == PORTION or sum(map(len, done.values())) < len(found):
             yield Query(AGAIN)  # the next sweep takes the rest
+        if turn[0][1] or any(done.values()):  # other schedulers have new partitions, or runs to publish
+            yield Query(f"notify {WAKE_CHANNEL}")
         deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in done["poison"]]
         return Swept.of(turn[0][1], {event: len(rows) for event, rows in done.items()}, deaths)
 

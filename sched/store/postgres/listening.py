@@ -66,12 +66,12 @@ class Listening(SchedulingStatements):
             return
         if note == SLOT_NOTE:
             for scheduler in self.schedulers.values():
-                if scheduler.leads:
-                    scheduler.turn_at = 0.0
+                if scheduler.leads or scheduler.quiet:
+                    scheduler.turn_at = scheduler.quiet_at = 0.0
                     wake()
             return
         for scheduler in self.schedulers.values():
-            scheduler.poll_at = scheduler.turn_at = 0.0
+            scheduler.poll_at = scheduler.turn_at = scheduler.quiet_at = 0.0
             if note.isdecimal():
                 scheduler.lower(datetime.fromtimestamp(int(note), UTC))
         wake()

@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 
 POLL_SECONDS, POLL_SHARE = 1.0, 0.05
 """The time between polls, busy or idle. With thousands of lanes, polls may take up to a twentieth of the scheduler's time."""
+QUIET_SECONDS = 10.0
+"""If nothing has happened for this long, and nothing is due within this time, polls come only every MAX_PAUSE seconds."""
 DEEP_SECONDS, DEEP = 5.0, timedelta(seconds=20)
 """Polls start at the watermarks of claims. Every five seconds, one starts 20 s earlier to find submits that committed late."""
 WHOLE_SECONDS, WHOLE_SHARE = 60.0, 0.001
@@ -108,7 +110,8 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
   (select json_agg(json_build_array(part, queue, {_SINCE.format("due")}, {_SINCE.format("ready")}))
    from head where least(due, ready) <= now()),
   (select json_object_agg(name, cap) from rota.queue where not paused),
-  array(select id from rota.member where kind = 'scheduler' and state = 'live')
+  array(select id from rota.member where kind = 'scheduler' and state = 'live'),
+  exists (select from rota.member where state = 'live' and stats -> 'running' > '0')
 from me, next
 """
 
@@ -192,6 +195,8 @@ class SchedulerState:
     poll_at: float = 0.0
     deep_at: float = 0.0
     whole_at: float = 0.0
+    quiet_at: float = 0.0
+    """The time from which polls may slow down. 0 if something has happened since the last poll."""
     fire_at: float = math.inf
     """The time when the next schedule is due."""
     pause: float = LOCKED_SECONDS
@@ -210,7 +215,7 @@ class SchedulerState:
         if lanes == self.lanes:
             return False
         new = not set(lanes) <= set(self.lanes)
-        self.lanes = lanes
+        self.lanes, self.quiet_at = lanes, 0.0
         self.due.set(lanes)
         self.ready.set(lanes)
         self.schedules.set([(0, name) for name in names])
@@ -238,6 +243,11 @@ class SchedulerState:
     def admitting(self) -> bool:
         """Whether held runs may start."""
         return self.any_held and time.monotonic() >= self.turn_at
+
+    @property
+    def quiet(self) -> bool:
+        """Whether nothing has happened for QUIET_SECONDS."""
+        return 0 < self.quiet_at <= time.monotonic()
 
     @property
     def leads(self) -> bool:
@@ -279,12 +289,12 @@ class SchedulingStatements:
         announced = me.idle  # only the poll of an idle scheduler sets `wakes_at`
         me.idle, me.moved = not me.moved, False
         if not me.idle:
-            me.pause = LOCKED_SECONDS
+            me.pause, me.quiet_at = LOCKED_SECONDS, 0.0
         if not me.idle or me.firing or not announced:
             wait = 0.0
         elif busy:  # the poll found due rows, so other sessions must have locked them
             wait, me.pause = me.pause, min(POLL_SECONDS, me.pause * 2)
-        return Claimed(dispatches, wait, firing=me.firing, queues=me.queues if polled else None)
+        return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.quiet)
 
 
 def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[tuple[float, bool]]:
@@ -305,10 +315,12 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[t
     rows = yield Query(POLL, params)
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
-    ((me.latest, next_s, schedule_s, me.any_held, me.any_free, due, queues, schedulers),) = rows
+    ((me.latest, next_s, schedule_s, me.any_held, me.any_free, due, queues, schedulers, running),) = rows
     ended = time.monotonic()
     took = ended - began
-    me.poll_at = ended + min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE))
+    if not me.quiet_at or deaf or closed or running or me.any_held or next_s < QUIET_SECONDS:
+        me.quiet_at = ended + QUIET_SECONDS
+    me.poll_at = ended + (MAX_PAUSE if me.quiet else min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE)))
     me.deep_at = ended + DEEP_SECONDS if latest is not None else me.deep_at
     if whole:
         me.whole_at = ended + max(DEAF_SECONDS if deaf else WHOLE_SECONDS, took / WHOLE_SHARE)
