@@ -9,6 +9,7 @@ import subprocess
 import time
 from contextlib import closing
 
+import pika
 import pytest
 from rota import Client
 from rota.sched.base.errors import RotaError
@@ -42,10 +43,10 @@ def later(ctx: Context) -> None:
 class Dev:
     """A `rota dev` in a folder of its own."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, **env):
         self.folder = folder
-        self.url = f"sqlite:///{folder}/.rota/dev.db"
-        self.env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")}
+        self.url = env.get("ROTA_STORE", f"sqlite:///{folder}/.rota/dev.db")
+        self.env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")} | env
         self.write("one")
         self.start()
 
@@ -93,6 +94,20 @@ def test_a_job_runs_and_is_shown(dev):
     subprocess.run(submit, cwd=dev.folder, env=dev.env, check=True, stdout=subprocess.DEVNULL)
     dev.until(lambda: dev.logged("write(key=7)  succeeded"))
     assert dev.value("select count(*) from effect") == 1
+
+
+def test_it_uses_the_store_and_the_broker_of_the_environment(tmp_path, store_url, broker_url):
+    dev = Dev(tmp_path, ROTA_STORE=store_url, ROTA_BROKER=broker_url)
+    try:
+        dev.until(lambda: dev.logged("shop:app runs with 2 handlers"))
+        assert dev.result() == "one"
+        with pika.BlockingConnection(pika.URLParameters(broker_url)) as connection:
+            channel = connection.channel()
+            dev.until(lambda: channel.queue_declare("rota.q.shop", passive=True).method.consumer_count)
+        assert not (tmp_path / ".rota/dev.db").exists()
+    finally:
+        dev.process.send_signal(signal.SIGINT)
+        assert dev.process.wait(BOUND) == 0
 
 
 def test_a_job_that_waits_is_shown(dev):

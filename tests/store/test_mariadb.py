@@ -1,5 +1,6 @@
-"""Runs the conformance suite on the SQL store with a real MariaDB server."""
+"""Runs the conformance suite on the SQL store with a real MariaDB server, or with the MySQL server in ROTA_TEST_MYSQL."""
 
+import os
 import secrets
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -19,21 +20,22 @@ pytestmark = pytest.mark.xdist_group("mariadb")
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
+def url(tmp_path_factory):
     with contextmanager(own)(MariaDB, tmp_path_factory.mktemp("mariadb")) as start:
-        yield start()
+        yield sa.make_url(os.environ.get("ROTA_TEST_MYSQL") or start().url)
 
 
 @pytest.fixture(scope="module")
-def bed(server):
+def bed(url):
     """The tests share one database, which is emptied before each, because creating tables takes half a second."""
     name = f"rota_{secrets.token_hex(4)}"
-    engine = sa.create_engine(server.url.replace("mariadb://", "mariadb+pymysql://"))
+    engine = sa.create_engine(url.set(drivername=f"{url.drivername}+pymysql"), poolclass=sa.NullPool)
     with engine.begin() as connection:
         connection.execute(sa.text(f"create database {name}"))
-    engine.dispose()
-    with closing(SqlTestbed(server.url.replace("/rota", f"/{name}"))) as bed:
+    with closing(SqlTestbed(url.set(database=name).render_as_string(hide_password=False))) as bed:
         yield bed
+    with engine.begin() as connection:
+        connection.execute(sa.text(f"drop database {name}"))
 
 
 def test_two_processes_can_do_the_same_at_the_same_time(house):
