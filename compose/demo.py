@@ -59,7 +59,7 @@ class Demo:
 
     def run(self) -> dict[str, Any]:
         """Submit jobs, cause failures, wait for all jobs to end, and return the figures."""
-        self.log("migrating, starting two schedulers and two workers (lease 4 s, heartbeat 1 s)")
+        self.log("starting two schedulers and two workers on Postgres and RabbitMQ (lease 4 s, heartbeat 1 s)")
         self.members.rota("migrate")
         prepare(self.store)
         for kind in ("scheduler", "worker", "scheduler", "worker"):
