@@ -114,14 +114,11 @@ def database_prefix(services: Urls) -> Iterator[str]:
         yield prefix
 
 
-def migrate_with_roles(url: str, shared: str | None = None) -> None:
-    """Migrates a database as the documented owner, and gives each role its documented rights.
+def create_roles(url: str, shared: str | None = None) -> None:
+    """Creates the documented roles, and lets the owner create the schema in a database.
 
     shared: the URL of a database that all test processes on this server use. They take turns with a lock there.
     """
-    from rota.sched.store import open_store  # noqa: PLC0415 - tests that need no store can run without it
-
-    owner = trust.as_role("owner", url)
     with psycopg.connect(shared or url) as connection:
         # The roles belong to the server, and all test processes start at the same time.
         connection.execute("select pg_advisory_xact_lock(1919251554)")
@@ -134,11 +131,24 @@ def migrate_with_roles(url: str, shared: str | None = None) -> None:
         users = f"{trust.role('owner')}, {trust.role('worker')}"
         connection.execute(f"alter default privileges in schema public grant all on tables to {users}")
         connection.execute(f"alter default privileges in schema public grant all on sequences to {users}")
+
+
+def migrate_with_roles(url: str, shared: str | None = None) -> None:
+    """Migrates a database as the documented owner, and gives each role its documented rights."""
+    from rota.sched.store import open_store  # noqa: PLC0415 - tests that need no store can run without it
+
+    create_roles(url, shared)
+    owner = trust.as_role("owner", url)
     with contextlib.closing(open_store(owner)) as store:
         store.migrate()
     if NEXT:
         subprocess.run([NEXT, "migrate", "--store", owner], check=True)
-    with psycopg.connect(owner) as connection:
+    grant_rights(url)
+
+
+def grant_rights(url: str) -> None:
+    """Runs the documented grants that follow each migration."""
+    with psycopg.connect(trust.as_role("owner", url)) as connection:
         for kind in ("worker", "client", "reader"):
             connection.execute(trust.grants(kind))
 

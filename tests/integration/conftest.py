@@ -69,11 +69,14 @@ class Fleet:
         self._documented = self.value(OWNER) == trust.role("owner")
         """Whether the store belongs to the documented owner, so that members can have their documented roles."""
 
+    def env_of(self, kind: str) -> dict[str, str]:
+        """The settings of a member, with the documented role of its kind if the store belongs to the documented owner."""
+        if self.env["ROTA_STORE"] != self.store or not self._documented:
+            return self.env
+        return {**self.env, "ROTA_STORE": trust.as_role("owner" if kind == "scheduler" else "worker", self.store)}
+
     def start(self, kind: str, *options: str) -> subprocess.Popen[bytes]:
-        """Starts a member with the documented role of its kind, if the store belongs to the documented owner."""
-        path, env = self.logs / f"{kind}-{len(self.members)}.log", dict(self.env)
-        if env["ROTA_STORE"] == self.store and self._documented:
-            env["ROTA_STORE"] = trust.as_role("owner" if kind == "scheduler" else "worker", self.store)
+        path, env = self.logs / f"{kind}-{len(self.members)}.log", self.env_of(kind)
         with path.open("wb") as log:
             member = subprocess.Popen([*self._program_of(kind), kind, *options], env=env, stdout=log, stderr=log)
         self.members.append(member)

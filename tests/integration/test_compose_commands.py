@@ -10,9 +10,11 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 from servers import process
 
-from tests.conftest import BOUND
+from tests import trust
+from tests.conftest import BOUND, create_roles, grant_rights
 
 ROOT = Path(__file__).resolve().parents[2]
 COMPOSE = ROOT / "compose"
@@ -43,7 +45,10 @@ def running(names: list[str], env: dict[str, str], logs: Path) -> Iterator[dict[
         for name in names:
             log = stack.enter_context((logs / f"{name}.log").open("wb"))
             command = [ROTA, *commands()[name][1:]]
-            members[name] = subprocess.Popen(command, env=env, cwd=COMPOSE, stdout=log, stderr=subprocess.STDOUT)
+            store = trust.as_role("owner" if "scheduler" in command else "worker", env["ROTA_STORE"])
+            members[name] = subprocess.Popen(
+                command, env=env | {"ROTA_STORE": store}, cwd=COMPOSE, stdout=log, stderr=subprocess.STDOUT
+            )
             stack.callback(members[name].wait)
             stack.callback(members[name].kill)
         yield members
@@ -77,9 +82,15 @@ def test_the_compose_file_has_two_schedulers_and_two_workers():
     assert [name for name, words in found.items() if words[1] == "worker"] == ["worker-1", "worker-2"]
 
 
-def test_members_become_healthy_and_exit_cleanly_when_they_are_terminated(empty_store_url, broker_url, tmp_path):
-    env = environment(empty_store_url, broker_url)
+def test_members_become_healthy_and_exit_cleanly_when_they_are_terminated(
+    services, empty_store_url, broker_url, tmp_path
+):
+    create_roles(empty_store_url, services.store)
+    with psycopg.connect(empty_store_url) as db:  # for the tables of the demo app
+        db.execute(f"grant create on schema public to {trust.role('owner')}")
+    env = environment(trust.as_role("owner", empty_store_url), broker_url)
     subprocess.run(commands()["migrate"], env=env, cwd=COMPOSE, check=True, capture_output=True)
+    grant_rights(empty_store_url)
     assert not healthy(env)
     names = [name for name in commands() if name != "migrate"]
     with running(names, env, tmp_path) as members:

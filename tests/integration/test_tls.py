@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 import psycopg
 import pytest
-from rota.sched.store import open_store
 from servers import process
+from servers.management import Management
 
-from tests.integration.conftest import ready_fleet
+from tests import trust
+from tests.conftest import BOUND, migrate_with_roles
+from tests.integration.conftest import fleet_on
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -44,7 +45,7 @@ def certify(folder: Path, name: str, subject: str, *options: str) -> None:
 
 @pytest.fixture
 def certificates(tmp_path: Path) -> Path:
-    """A folder with a certificate authority, and the certificates of `localhost` and of the user `rota`."""
+    """A folder with a certificate authority, and the certificates of `localhost` and of each Postgres role."""
     if not shutil.which("openssl"):
         pytest.skip("openssl is not installed")
     folder = tmp_path / "certificates"
@@ -53,7 +54,8 @@ def certificates(tmp_path: Path) -> Path:
     certify(folder, "other-ca", "Other CA")
     signed = ("-CA", "ca.pem", "-CAkey", "ca.key", "-addext")
     certify(folder, "server", "localhost", *signed, "subjectAltName=DNS:localhost")
-    certify(folder, "client", "rota", *signed, "subjectAltName=DNS:client")
+    for name, role in (("client", "rota"), ("scheduler", trust.role("owner")), ("worker", trust.role("worker"))):
+        certify(folder, name, role, *signed, "subjectAltName=DNS:client")
     return folder
 
 
@@ -87,20 +89,25 @@ def secure_rabbitmq(node, certificates):
 
 @pytest.fixture
 def servers(make_postgres, make_rabbitmq, certificates) -> Servers:
-    node = make_rabbitmq()
-    store, broker = secure_postgres(make_postgres(), certificates), secure_rabbitmq(node, certificates)
+    server, node = make_postgres(), make_rabbitmq()
+    migrate_with_roles(server.url)
+    management = Management(node.url, node.management_url)
+    assert process.wait_until(management.answers, BOUND, every=0.5)
+    management.create_user("member", "/", **trust.permissions("members"))
+    store, broker = secure_postgres(server, certificates), secure_rabbitmq(node, certificates)
     ca, certificate, key = (certificates / name for name in ("ca.pem", "client.pem", "client.key"))
     return Servers(
         f"postgresql://rota:rota@localhost:{store}/rota?sslmode=verify-full&sslrootcert={ca}&sslcert={certificate}&sslkey={key}",
-        f"amqps://guest:guest@localhost:{broker}/?cacertfile={ca}&certfile={certificate}&keyfile={key}",
+        f"amqps://member:member@localhost:{broker}/?cacertfile={ca}&certfile={certificate}&keyfile={key}",
         lambda: node.ctl("list_connections", "--silent", "ssl").split(),
     )
 
 
 def test_all_connections_of_members_work_with_tls_and_others_are_refused(servers, tmp_path):
-    with closing(open_store(servers.store)) as store:
-        store.migrate()
-    with ready_fleet(servers.store, servers.broker, tmp_path) as fleet:
+    with fleet_on(servers.store, servers.broker, tmp_path) as fleet:
+        for kind in ("scheduler", "worker"):  # the certificate must name the role
+            fleet.start(kind, "--store", fleet.env_of(kind)["ROTA_STORE"].replace("/client.", f"/{kind}."))
+        fleet.until_working()
         for handler in ("effect", "aeffect", "isolated_effect"):
             fleet.rota("submit", handler, "--args", f'{{"key": "{handler}"}}')
             fleet.until(handler, lambda handler=handler: fleet.effects(handler))

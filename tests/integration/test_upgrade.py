@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -12,8 +13,8 @@ import pytest
 from rota import __version__
 from rota.sched.store.postgres import schema
 
-from tests import previous
-from tests.conftest import BOUND, ROOT
+from tests import previous, trust
+from tests.conftest import BOUND, ROOT, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
 
 pytestmark = pytest.mark.xdist_group("upgrade")  # one process installs the previous release
@@ -41,14 +42,23 @@ def release(tmp_path_factory):
 
 
 @pytest.fixture
-def old_fleet(release, empty_store_url, broker_url, tmp_path):
+def old_fleet(release, services, empty_store_url, broker_url, tmp_path):
     """A fleet without members, with the program and the schema of the previous release."""
+    program = (str(release / ".venv" / "bin" / "rota"),)
+    create_roles(empty_store_url, services.store)
+    migrate(program, empty_store_url)
     with fleet_on(empty_store_url, broker_url, tmp_path) as fleet:
-        fleet.program = (str(release / ".venv" / "bin" / "rota"),)
+        fleet.program = program
         fleet.env["PYTHONPATH"] = str(release / "compose")
-        fleet.rota("migrate")
         assert fleet.value(schema.VERSION) == max(migrations(release))[:4]
         yield fleet
+
+
+def migrate(program, store):
+    """Migrates as the owner, and runs the grants again. Returns the version of the schema."""
+    output = subprocess.check_output([*program, "migrate", "--json", "--store", trust.as_role("owner", store)])
+    grant_rights(store)
+    return json.loads(output)["version"]
 
 
 def migrations(checkout):
@@ -112,7 +122,7 @@ def test_each_job_has_one_effect_through_an_upgrade_and_a_rollback(old_fleet):
     with traffic(fleet):
         until_busy(fleet, old_worker, runs=20)
         fleet.program = (ROTA,)
-        fleet.rota("migrate")
+        migrate(fleet.program, fleet.store)
         assert fleet.value(schema.VERSION) == schema.LATEST
         assert "new client" in fleet.rota("submit", "echo", "--args", '{"value": "new client"}', "--wait", f"{BOUND}")
         new_scheduler, new_worker = start(fleet)
@@ -122,7 +132,7 @@ def test_each_job_has_one_effect_through_an_upgrade_and_a_rollback(old_fleet):
         stop(old_worker)
 
         fleet.program = old_program
-        assert json.loads(fleet.rota("migrate", "--json"))["version"] == schema.LATEST
+        assert migrate(fleet.program, fleet.store) == schema.LATEST
         _, old_worker = start(fleet)
         stop(new_scheduler)
         until_busy(fleet, old_worker, new_worker)
@@ -141,7 +151,7 @@ def test_new_members_work_on_the_previous_schema_or_ask_for_the_migration(old_fl
     _, worker = start(fleet)
     with traffic(fleet):
         until_busy(fleet, worker)
-        fleet.rota("migrate")
+        migrate(fleet.program, fleet.store)
         until_busy(fleet, worker)
 
 

@@ -86,7 +86,8 @@ class Console:
 @contextmanager
 def console_of(fleet, *options: str, **env: str):
     command = [ROTA, "web", "--json", *(options or ("--listen", "127.0.0.1:0"))]
-    process = subprocess.Popen(command, env={**fleet.env, **env}, stdout=subprocess.PIPE, stderr=sys.stderr, text=True)
+    env = fleet.env_of("web") | env
+    process = subprocess.Popen(command, env=env, stdout=subprocess.PIPE, stderr=sys.stderr, text=True)
     try:
         yield Console(json.loads(process.stdout.readline())["url"])
     finally:
