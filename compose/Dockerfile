@@ -29,5 +29,6 @@ CMD ["rota", "--help"]
 
 # The demo app of compose.yaml.
 FROM rota AS demo
-COPY compose/app.py ./
+COPY compose/app.py compose/rights.py ./
+COPY compose/servers/management.py servers/
 ENV ROTA_APP=app:app

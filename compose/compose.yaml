@@ -3,18 +3,18 @@
 #   docker compose -f compose/compose.yaml up --build --wait
 #
 # Docker publishes the servers on free ports of 127.0.0.1; `docker compose port` shows them, and ROTA_..._PORT fixes them.
-# The default passwords are for development only. Elsewhere, set ROTA_POSTGRES_PASSWORD and ROTA_RABBITMQ_PASSWORD.
+# The default passwords are for development only. Elsewhere, set all five ROTA_..._PASSWORD of the service `users`.
 
 name: rota
 
 x-member: &member
   image: ${ROTA_IMAGE:-rota:dev}
-  environment:
-    ROTA_STORE: postgresql://rota@postgres:5432/rota
-    ROTA_BROKER: amqp://rota@rabbitmq:5672/
+  environment: &settings
+    ROTA_STORE: postgresql://rota_owner@postgres:5432/rota
+    ROTA_BROKER: amqp://rota_member@rabbitmq:5672/
     # The passwords are separate, because compose cannot escape them for a URL.
-    PGPASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
-    ROTA_BROKER_PASSWORD: ${ROTA_RABBITMQ_PASSWORD:-rota}
+    PGPASSWORD: ${ROTA_OWNER_PASSWORD:-rota}
+    ROTA_BROKER_PASSWORD: ${ROTA_MEMBER_PASSWORD:-rota}
   init: true
   restart: unless-stopped
   # Longer than ROTA_DRAIN_TIMEOUT (30s), because the runs of a killed member must wait for recovery.
@@ -22,7 +22,7 @@ x-member: &member
   depends_on:
     postgres: {condition: service_healthy}
     rabbitmq: {condition: service_healthy}
-    migrate: {condition: service_completed_successfully}
+    grants: {condition: service_completed_successfully}
   healthcheck:
     # Fails if the process needs a restart. It succeeds while Postgres or RabbitMQ is away.
     test: >-
@@ -69,20 +69,45 @@ services:
     volumes: ["rabbitmq:/var/lib/rabbitmq"]
     stop_grace_period: 60s
     healthcheck:
-      test: ["CMD", "rabbitmq-diagnostics", "-q", "check_port_connectivity"]
+      # RabbitMQ opens this port last. `rabbitmq-diagnostics` starts an Erlang VM, and times out on a busy host.
+      test: ["CMD", "bash", "-c", ":</dev/tcp/127.0.0.1/5672"]
       interval: 5s
       timeout: 15s
-      retries: 24
+      retries: 60
 
-  migrate:
+  users:
     <<: *member
     build:  # the other services use the same image
       context: ..
       dockerfile: compose/Dockerfile
-    command: ["sh", "-c", "rota migrate && python app.py"]
+    command: ["python", "rights.py", "create"]
+    environment:  # only this service logs in as the administrator
+      ROTA_STORE: postgresql://rota@postgres:5432/rota
+      PGPASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
+      ROTA_RABBITMQ_PASSWORD: ${ROTA_RABBITMQ_PASSWORD:-rota}
+      ROTA_OWNER_PASSWORD: ${ROTA_OWNER_PASSWORD:-rota}
+      ROTA_WORKER_PASSWORD: ${ROTA_WORKER_PASSWORD:-rota}
+      ROTA_MEMBER_PASSWORD: ${ROTA_MEMBER_PASSWORD:-rota}
     restart: "no"
     depends_on:
       postgres: {condition: service_healthy}
+      rabbitmq: {condition: service_healthy}
+    healthcheck: {disable: true}
+
+  migrate:
+    <<: *member
+    command: ["sh", "-c", "rota migrate && python app.py"]
+    restart: "no"
+    depends_on:
+      users: {condition: service_completed_successfully}
+    healthcheck: {disable: true}
+
+  grants:
+    <<: *member
+    command: ["python", "rights.py", "grant"]
+    restart: "no"
+    depends_on:
+      migrate: {condition: service_completed_successfully}
     healthcheck: {disable: true}
 
   scheduler-1: &scheduler
@@ -94,6 +119,10 @@ services:
   worker-1: &worker
     <<: *member
     command: ["rota", "worker"]
+    environment:
+      <<: *settings
+      ROTA_STORE: postgresql://rota_worker@postgres:5432/rota
+      PGPASSWORD: ${ROTA_WORKER_PASSWORD:-rota}
 
   worker-2: *worker
 

@@ -78,8 +78,8 @@ def stack(engine: None) -> Iterator[Stack]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("COMPOSE_PROJECT_NAME", IMAGE)
         patch.setenv("ROTA_IMAGE", IMAGE)
-        patch.setenv("ROTA_POSTGRES_PASSWORD", "p@ss/w%rd: #1?")
-        patch.setenv("ROTA_RABBITMQ_PASSWORD", "p@ss/w%rd: #2?")
+        for name in ("POSTGRES", "RABBITMQ", "OWNER", "WORKER", "MEMBER"):
+            patch.setenv(f"ROTA_{name}_PASSWORD", f"p@ss/w%rd: #{name}?")
         found = Stack(ROOT, "compose/compose.yaml", build=True)
         found.stop()  # a killed test run may have left it
         with found:
@@ -90,6 +90,13 @@ def stack(engine: None) -> Iterator[Stack]:
 def test_members_run_jobs_as_an_ordinary_user(stack):
     assert stack.exec("worker-1", "id", "-u") == "10001\n"
     stack.exec("worker-1", "rota", "submit", "effect", "--args", '{"key": "first"}', "--wait", "60s")
+
+
+def test_no_member_is_an_administrator(stack):
+    roles = "select distinct usename, usesuper from pg_stat_activity join pg_user using (usename) where application_name ~ '^rota'"
+    assert set(stack.exec("postgres", "psql", "-U", "rota", "-Atc", roles).split()) == {"rota_owner|f", "rota_worker|f"}
+    assert set(stack.exec("rabbitmq", "rabbitmqctl", "list_connections", "--silent", "user").split()) == {"rota_member"}
+    assert "rota_member\t[]" in stack.exec("rabbitmq", "rabbitmqctl", "list_users")
 
 
 def test_all_members_have_one_image_without_settings_of_a_deployment(stack):
@@ -142,7 +149,9 @@ def test_an_app_runs_in_an_image_that_is_built_as_the_guide_says(stack, tmp_path
     (tmp_path / "billing.py").write_text(example[1])
     (tmp_path / "Dockerfile").write_text(dockerfile.replace("FROM rota", f"FROM {IMAGE}-base"))
     names = [*re.findall(r"^ROTA_\w+", settings, re.MULTILINE), "PGPASSWORD", "ROTA_BROKER_PASSWORD"]
-    (tmp_path / "rota.env").write_text("".join(f"{name}={stack.exec('worker-1', 'printenv', name)}" for name in names))
+    (tmp_path / "rota.env").write_text(
+        "".join(f"{name}={stack.exec('scheduler-1', 'printenv', name)}" for name in names)
+    )
     # The stack has its own members. With a namespace of their own, the new ones would need another database.
     stack.run("stop", *MEMBERS)
     label = f"{IMAGE}-guide"

@@ -6,7 +6,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import rights
 from rota.sched.member.settings import Settings
+
+from tests import trust
 
 ROOT = Path(__file__).resolve().parents[2]
 FILE = ROOT / "compose" / "compose.yaml"
@@ -44,7 +47,7 @@ def test_every_long_running_service_has_a_health_check():
     for block in blocks:
         inherited = "<<: *member" in block or block.split(":")[1].strip() in {"*scheduler", "*worker"}
         assert inherited or "healthcheck:" in block, block
-    assert len(blocks) == 7
+    assert len(blocks) == 9
 
 
 def test_a_member_has_time_to_drain_before_docker_kills_it():
@@ -65,3 +68,8 @@ def test_the_build_context_contains_exactly_the_files_that_the_dockerfile_copies
 
 def test_no_url_contains_a_variable_because_compose_cannot_escape_it():
     assert re.findall(r"://\S*\$\S*", FILE.read_text(encoding="utf-8")) == []
+
+
+def test_the_members_get_the_documented_rights():
+    assert f"```sql{rights.GRANTS}```" in trust.PAGE
+    assert trust.permissions("members") == rights.PERMISSIONS
