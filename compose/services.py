@@ -20,6 +20,7 @@ import argparse
 import json
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -33,6 +34,8 @@ def setup(services: Services, options: argparse.Namespace) -> int:
     with services.locked():
         (venv.ensure_latest if options.latest else venv.ensure)(ROOT)
         _install(services)
+        with suppress(Missing):  # the tests that need jq report it
+            install.jq_bin()
     return 0
 
 

@@ -77,6 +77,11 @@ def chromium_bin() -> Path:
     return Product("Chromium", "chromium-driver", "", debian_has, lambda: iter([Path("/usr/bin")])).ensure()
 
 
+def jq_bin() -> Path:
+    """Return the folder with `jq`, which only the tests of the guides need. Raises `Missing`."""
+    return Product("jq", "jq", "", ("jq",), lambda: map(Path, os.get_exec_path())).ensure()
+
+
 def faketime_library() -> Path:
     """Return the path of libfaketime, with which tests set the clock of a process. Raises `Missing`."""
     name = "libfaketime.so.1"

@@ -200,3 +200,13 @@ def test_the_guides_test_of_real_members_passes(engine, tmp_path):
     command = ["pytest", "-q", "-p", "no:cacheprovider", "test_members.py"]
     done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout[-4000:]
+
+
+def test_the_guide_installs_rota_and_its_units_on_a_host(engine):
+    before = "mkdir /clone; cd /source; cp -r pyproject.toml README.md LICENSE sched workers cli docs /clone; cd /clone"
+    after = (
+        "runuser -u rota -- /opt/app/venv/bin/rota --version; ls /etc/systemd/system; stat -c %U:%a /etc/rota/rota.env"
+    )
+    script = "\n".join([before, "python -m venv /opt/app/venv", blocks("deploying.md", "sh")[0], after])
+    output = docker("run", "--rm", "--volume", f"{ROOT}:/source:ro", "python:3.12-slim", "bash", "-ec", script)
+    assert {"rota-worker@.service", "rota-.service.d", "root:600"} <= set(output.split())

@@ -2,10 +2,10 @@
 
 A page has an empty folder, an empty store and an empty vhost. Its Python blocks share a namespace. A block that begins with a
 file name (`# billing.py`) is saved as that file. `rota dev`, and processes that a shell block starts with `&`, run until the page
-ends.
+ends. Pages have the documented rights of the owner in Postgres, and of the members in RabbitMQ.
 
     <!-- test: until COMMAND -->    runs the command again and again, until it succeeds, before the next block
-    <!-- test: skip REASON -->      only checks the syntax of the next block
+    <!-- test: skip REASON -->      only checks the next block with `bash -n` or mypy. Name the test that runs the block
 """
 
 from __future__ import annotations
@@ -16,22 +16,31 @@ import doctest
 import json
 import os
 import re
+import shlex
+import shutil
 import signal
 import subprocess
 import sys
+import sysconfig
 import time
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+import pika
+import psycopg
 import pytest
 import rota
+from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
+from servers import install
 from sqlalchemy import text
 
+from tests import trust
 from tests.conftest import BOUND
+from tests.integration.conftest import ROTA
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,10 +49,16 @@ ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 BLOCK = re.compile(r"^(?:<!-- test: (until|skip) (.+?) -->\n+)?^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"# ([\w/]+\.\w+)\n")
+TOOLS = {"jq": install.jq_bin, "pg_dump": install.postgres_bin}
 
 
 def name_of(page: Path) -> str:
     return str(page.relative_to(ROOT))
+
+
+def skipped(page: str) -> list[str]:
+    """The blocks of a page that need a test of their own."""
+    return [code for note, _, _, code in BLOCK.findall((ROOT / page).read_text(encoding="utf-8")) if note == "skip"]
 
 
 class Shell:
@@ -103,9 +118,28 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
             del sys.modules[name]
 
 
-def check_syntax(language: str, code: str, where: str) -> None:
+@pytest.fixture
+def owner_url(store_url: str) -> str:
+    """The owner's URL of a store that has existed since yesterday. The owner may create the tables of handlers."""
+    url, today = trust.as_role("owner", store_url), datetime.now(UTC).date()
+    with psycopg.connect(store_url) as db:
+        db.execute(trust.grants("owner", db.info.dbname))  # a copy of a database lacks the grants on the original
+        db.execute(f"grant create on schema public to {trust.role('owner')}")
+    with psycopg.connect(url) as db:
+        day = today - timedelta(days=1)
+        db.execute(
+            f"create table if not exists rota.history_{day:%Y%m%d} partition of rota.history"
+            f" for values from ('{day} 00:00Z') to ('{today} 00:00Z')"
+        )
+    return url
+
+
+def check(language: str, code: str, where: str) -> None:
     if language == "python":
-        ast.parse(code, where)
+        # Type checkers do not follow the editable install.
+        subprocess.run([sys.executable, ROOT / ".ci/package_view.py", ".view"], check=True)
+        mypy = ["mypy", "--check-untyped-defs", "--follow-imports=silent", "--follow-untyped-imports", "-c", code]
+        assert subprocess.run(mypy, env={**os.environ, "MYPYPATH": ".view"}, check=False).returncode == 0, where
     else:
         assert subprocess.run(["bash", "-n", "-c", code], check=False).returncode == 0, where
 
@@ -125,8 +159,10 @@ def run_python(code: str, scope: dict[str, Any], where: str) -> None:
 def test_every_code_block_runs(page, folder, monkeypatch, request):
     blocks = list(BLOCK.finditer(page.read_text(encoding="utf-8")))
     if any(block[3] in {"python", "sh"} for block in blocks):
-        monkeypatch.setenv("ROTA_STORE", request.getfixturevalue("store_url"))
+        monkeypatch.setenv("ROTA_STORE", request.getfixturevalue("owner_url"))
         monkeypatch.setenv("ROTA_BROKER", request.getfixturevalue("broker_url"))
+    tools = [str(find()) for name, find in TOOLS.items() if any(name in block[4] for block in blocks)]
+    monkeypatch.setenv("PATH", os.pathsep.join([os.environ["PATH"], *tools]))
     scope: dict[str, Any] = {"__name__": "page"}
     shell = Shell(folder)
     try:
@@ -134,7 +170,7 @@ def test_every_code_block_runs(page, folder, monkeypatch, request):
             note, text, language, code = block.groups()
             where = f"{name_of(page)}, line {block.string[: block.start(4)].count(chr(10))}"
             if note == "skip":
-                check_syntax(language, code, where)
+                check(language, code, where)
                 continue
             if note == "until":
                 end = time.monotonic() + BOUND
@@ -156,21 +192,74 @@ def test_every_code_block_runs(page, folder, monkeypatch, request):
         shell.close()
 
 
-def test_the_examples_of_the_python_reference_run(store_url):
+def test_the_examples_of_the_python_reference_run(owner_url):
     """Blocks that follow a heading are signatures."""
     page = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
     examples = re.findall(r"^[^#\n][^\n]*\n\n```py\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     assert len(examples) > 10
     refresh = rota.App("billing").handler(name="refresh")(lambda: None)
-    with rota.Client.open(store_url) as client:
+    with rota.Client.open(owner_url) as client:
         rows = [HandlerRow(name, "billing", "billing", {}) for name in ("refresh", "send_invoice")]
         client.run(client.store.announce(rows, ["billing"]))
         scope = {name: getattr(rota, name) for name in rota.__all__}
         scope |= {"client": client, "refresh": refresh, "poll": refresh, "text": text, "datetime": datetime}
         scope |= {"customer": "Ada", "response": SimpleNamespace(status_code=200)}
         for example in examples:
-            code = example.replace("postgresql://rota:secret@127.0.0.1/rota", store_url)
+            code = example.replace("postgresql://rota:secret@127.0.0.1/rota", owner_url)
             done = eval(compile(code, code, "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), scope)
             if done is not None:
                 asyncio.run(done)
             scope["client"] = client
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md"])
+def test_the_installation_works(page, folder, monkeypatch):
+    """pip finds the dependencies in this checkout's environment, so it needs no network."""
+    (commands,) = skipped(page)
+    for name in ("pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, folder)
+    for name in ("sched", "workers", "cli"):
+        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
+    monkeypatch.setenv("PYTHONPATH", sysconfig.get_path("purelib"))
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    monkeypatch.setenv("PIP_NO_BUILD_ISOLATION", "0")  # pip inverts this value
+    shell = Shell(folder)
+    assert shell.run(f"{commands}.venv/bin/rota --version") == 0, shell.output()
+
+
+def test_a_shell_loads_the_settings_of_the_units(folder, owner_url, broker_url):
+    (commands,) = (code for code in skipped("docs/guides/deploying.md") if "set -a" in code)
+    settings = (ROOT / "docs/deploy/systemd/rota.env").read_text(encoding="utf-8")
+    settings = re.sub(r"postgresql://[^']+", owner_url, re.sub(r"amqps://[^']+", broker_url, settings))
+    (folder / "rota.env").write_text(settings, encoding="utf-8")
+    shell = Shell(folder)
+    assert shell.run(commands.replace("/etc/rota/", "./").replace("/opt/app/venv/bin/rota", ROTA)) == 0, shell.output()
+
+
+def test_the_commands_for_rabbitmqctl_run(folder, node, owner_url, monkeypatch):
+    create, delete = skipped("docs/guides/broker.md")
+    for name, value in {**node._environment(node._load()["ports"]), "ROTA_STORE": owner_url}.items():
+        monkeypatch.setenv(name, value)
+    shell, port = Shell(folder), node.port("amqp")
+    ctl = shlex.join(node._command("rabbitmqctl"))
+    assert shell.run(create.replace("rabbitmqctl", ctl).replace(":5672", f":{port}")) == 1
+    assert re.findall(r"^failed +(\w+)", shell.output(), re.MULTILINE) == ["no_scheduler", "no_worker"], shell.output()
+    with pika.BlockingConnection(pika.URLParameters(f"amqp://rota:secret@127.0.0.1:{port}/rota")) as link:
+        link.channel().queue_declare("rota.q.mail", durable=True, arguments={"x-queue-type": "quorum"})
+    assert shell.run(delete.replace("rabbitmqctl", ctl)) == 0, shell.output()
+    assert "successfully deleted" in shell.output()
+
+
+def test_the_commands_that_follow_events_print_them(fleet):
+    (commands,) = skipped("docs/guides/amqp.md")
+    fleet.start("worker", "--queue", "mail")
+    fleet.until_connected()
+    followers = [fleet.start(*shlex.split(line)[1:]) for line in commands.splitlines()]
+    jobs = []
+
+    def printed():  # a follower misses the events before its start
+        jobs.append(client.submit(Call("fail", {"times": 9}, "mail"), retry={"attempts": 1}).id)
+        return all(any(job in fleet.log_of(each) for job in jobs) for each in followers)
+
+    with rota.Client.open(fleet.store) as client:
+        fleet.until("an event in each terminal", printed)
