@@ -68,3 +68,14 @@ def test_supervisors_wait_until_members_have_drained():
     times += re.findall(r"terminationGracePeriodSeconds: (\d+)", (FILES / "kubernetes" / "rota.yaml").read_text())
     assert len(times) == 3
     assert min(seconds(each, "time") for each in times) >= Settings().drain_timeout + SPARE
+
+
+def test_the_commands_of_the_guide_name_units_files_and_resources_that_exist():
+    """The tests have no systemd and no cluster to run these commands."""
+    guide = (FILES.parent / "guides" / "deploying.md").read_text()
+    systemctl, kubectl = (" ".join(re.findall(rf"(?m)^{tool} .*", guide)) for tool in ("systemctl", "kubectl"))
+    assert set(re.findall(r"rota-\w+@?", systemctl)) == {unit.stem for unit in UNITS.glob("*.service")}
+    applied = "".join((FILES / "kubernetes" / name).read_text() for name in re.findall(r"-f (\S+)", kubectl))
+    for short, kind in (("job", "Job"), ("deploy", "Deployment")):
+        (name,) = re.findall(rf" {short}/(\S+)", kubectl)
+        assert re.search(rf"kind: {kind}\nmetadata:\s+\{{?name: {name}\b", applied)
