@@ -9,8 +9,10 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: migrate
           image: registry.example/app:1
           command: ["rota", "migrate"]
           envFrom: [{secretRef: {name: rota}}]
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}

@@ -16,11 +16,13 @@ spec:
     spec:
       # Longer than ROTA_DRAIN_TIMEOUT (30 seconds), or members are killed while they hand back their runs.
       terminationGracePeriodSeconds: 60
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: scheduler
           image: registry.example/app:1
           command: ["rota", "scheduler"]
           envFrom: [{secretRef: {name: rota}}]
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           env: [{name: ROTA_METRICS, value: "0.0.0.0:9464"}]
           ports: [{name: metrics, containerPort: 9464}]
           livenessProbe: {httpGet: {path: /live, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
@@ -40,11 +42,13 @@ spec:
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9464"}
     spec:
       terminationGracePeriodSeconds: 60
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: worker
           image: registry.example/app:1
           command: ["rota", "worker"]
           envFrom: [{secretRef: {name: rota}}]
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           env: [{name: ROTA_METRICS, value: "0.0.0.0:9464"}]
           ports: [{name: metrics, containerPort: 9464}]
           livenessProbe: {httpGet: {path: /live, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
@@ -62,11 +66,13 @@ spec:
     metadata:
       labels: {app: rota-web}
     spec:
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: web
           image: registry.example/app:1
           command: ["rota", "web"]
           envFrom: [{secretRef: {name: rota}}]
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           env: [{name: ROTA_WEB, value: "0.0.0.0:7682"}]
           ports: [{name: http, containerPort: 7682}]
           livenessProbe: {httpGet: {path: /live, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
