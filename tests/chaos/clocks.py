@@ -30,6 +30,8 @@ def environment(library: Path, file: Path) -> dict[str, str]:
         "FAKETIME_NO_CACHE": "1",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         "DONT_FAKE_MONOTONIC": "1",
+        # This workaround of libfaketime ends each wait for the GIL at once. Threads then run a hundred times slower.
+        "FAKETIME_FORCE_MONOTONIC_FIX": "0",
     }
 
 

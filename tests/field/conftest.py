@@ -81,7 +81,12 @@ class FleetWithClocks(Fleet):
 
     def clock(self, seconds: int) -> dict[str, str]:
         # Only the time of day is wrong. Timers use the monotonic clock, as on a real host with a wrong clock.
-        return {"LD_PRELOAD": str(self.library), "FAKETIME": f"{seconds:+d}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+        return {
+            "LD_PRELOAD": str(self.library),
+            "FAKETIME": f"{seconds:+d}",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # see tests/chaos/clocks.py
+        }
 
     def start(self, kind: str, *options: str, clock: int = 0) -> subprocess.Popen[bytes]:
         right = self.env
