@@ -9,6 +9,7 @@ heartbeats, and handlers use additional ones. `pipeline.py` describes how a run 
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import time
 from contextlib import AsyncExitStack
@@ -53,6 +54,7 @@ def run_worker(settings: Settings, app: App, prepare: Callable[[], None] | None 
     another store. Later, the worker waits until both are usable again.
     """
     worker = Worker(settings, app, prepare)
+    gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:
         try:
             code = runner.run(_until_signal(worker))

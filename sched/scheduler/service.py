@@ -11,6 +11,7 @@ old id.
 from __future__ import annotations
 
 import asyncio
+import gc
 import itertools
 import logging
 import time
@@ -62,7 +63,9 @@ def run_scheduler(settings: Settings) -> int:
     """
 
     async def run() -> None:
-        await Scheduler(settings).run(stop_on_signals())
+        scheduler = Scheduler(settings)
+        gc.freeze()  # or each full collection would examine all imported modules
+        await scheduler.run(stop_on_signals())
 
     asyncio.run(run())
     return 0
