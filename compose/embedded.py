@@ -101,11 +101,11 @@ class Embedded:
         end = time.monotonic() + PATIENCE
         while time.monotonic() < end and min(self.value(DONE), self.value(ENDED)) < self.submitted:
             self.progress.show(self._status)
-            self._redrive()
+            self.assist()
             time.sleep(0.5)
         return self._figures()
 
-    def _redrive(self) -> None:
+    def assist(self) -> None:
         """Run again what is dead, because it has lost three workers."""
         if self.value("select count(*) from rota_run where state = 'dead'"):
             with Client.open(self.store) as client, suppress(Unreachable):

@@ -18,6 +18,11 @@ from servers.errors import ServerError  # noqa: E402
 
 STEPS = ("+0", "+90", "+3600", "-90", "-3600")
 """Offsets for the clock in seconds."""
+OWED = """
+select (select count(*) from rota_run where ended_at is null)
+  + (select count(*) from rota_job where (julianday(next_run_at) - julianday(created_at)) * 86400 < 0.5)
+"""
+"""Live runs and jobs without a delay. They have to end whatever the clock has done."""
 
 
 class Clocked(Embedded):
@@ -26,6 +31,12 @@ class Clocked(Embedded):
     def __init__(self, *args: object) -> None:
         super().__init__(*args)  # type: ignore[arg-type]
         self.faults["clock"] = lambda: clocks.step(Path(os.environ[clocks.FILE]), self.random.choice(STEPS))
+
+    def assist(self) -> None:
+        """Let the time of delayed jobs come, once all others have ended. They keep their time if the clock is set back."""
+        super().assist()
+        if not self.value(OWED):
+            clocks.step(Path(os.environ[clocks.FILE]), max(STEPS, key=int))
 
 
 if __name__ == "__main__":
