@@ -311,7 +311,7 @@ class Run(NamedTuple):
 
     def set_back(self, now: str) -> Run:
         """The store's clock was set back to `now`. A retry keeps its delay, counted from now."""
-        latest = json.loads(self.errors or "[]")[-1:]
+        latest = [each for each in json.loads(self.errors or "[]") if each.get("type") != "MessageLost"][-1:]
         failed = max([str(self.begun_at), *(str(error.get("at")) for error in latest)])
         retry, ready = self.retry_at, self.ready_at
         if retry and retry > failed > now:

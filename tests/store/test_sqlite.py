@@ -72,3 +72,28 @@ def test_a_pause_of_the_store_does_not_count_as_silence(bed, house):
         return list(house.run(bed.store.sweep(15.0, (), 240.0)).dead_members)
 
     assert [dead_after(seconds) for seconds in (0, 4, 17, 22)] == [[], [], [], [worker]]
+
+
+@pytest.mark.parametrize("sweeps", [0, 2])
+def test_a_clock_that_was_ahead_only_between_two_rounds_is_noticed(bed, house, sweeps):
+    house.keep_house()
+    bed.pass_time(3600)
+    house.sweep()
+    house.submit(house.job())
+    bed.pass_time(-3600)
+    for _ in range(sweeps):
+        house.sweep()
+    house.keep_house()
+    assert len(house.claim(house.join())) == 1
+
+
+def test_a_retry_is_corrected_although_it_lost_its_message_after_the_step(bed, house):
+    scheduler, _, dispatch, begun = house.started()
+    bed.pass_time(3600)
+    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=10.0, error="{}")]))
+    house.keep_house()
+    bed.pass_time(-3600)
+    assert house.run(house.store.redispatch([(begun.key, dispatch.dispatch)])) == 1
+    house.keep_house()
+    bed.pass_time(10)
+    assert len(house.claim(scheduler)) == 1

@@ -182,6 +182,33 @@ async def test_schedules_and_retries_do_not_wait_after_the_clock_was_a_day_ahead
     assert len(ran) == 73
 
 
+@pytest.mark.parametrize("sweeps", [0, 2])
+async def test_a_clock_that_was_ahead_only_between_two_rounds_is_noticed(year, sweeps):
+    house, clock = year.house, year.clock
+    await year.begin()
+    await mend(house)
+    clock.step(HOUR)
+    house.sweep()
+    year.submit(Once())
+    clock.step(-HOUR)
+    for _ in range(sweeps):
+        house.sweep()
+    assert await mend(house) == pytest.approx(3600)
+    assert clock.sql("select next_run_at from rota.job") == [(clock.now,)]
+
+
+async def test_a_retry_is_corrected_although_it_lost_its_message_after_the_step(year):
+    house, clock = year.house, year.clock
+    *_, dispatch, begun = house.started()
+    clock.step(HOUR)
+    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=10.0, error="{}")]))
+    await mend(house)
+    clock.step(-HOUR)
+    assert house.run(house.store.redispatch([(begun.key, dispatch.dispatch)])) == 1
+    await mend(house)
+    assert clock.sql("select ready_at from rota.run") == [(clock.now + timedelta(seconds=10),)]
+
+
 async def test_setting_the_clock_back_repeats_no_tick(year):
     house = year.house
     await year.begin()

@@ -16,7 +16,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
-from rota.sched.model.ledger import DOUBTS, LOST_MESSAGES
+from rota.sched.model.ledger import DOUBTS, LOST_MESSAGES, STEP_SECONDS
 from rota.sched.model.run import Death
 from rota.sched.model.states import lose
 from rota.sched.store.postgres.text import (
@@ -47,7 +47,7 @@ _SETTLED = "turn.at - interval '5 min'"
 # the lock that a claim or begin holds on its member. Such a member is skipped, and the next sweep checks it.
 TURN = f"""
 with turn as materialized (
-  select d.low, now.at, abs(extract(epoch from now.at - d.ran_at)) > %(lease)s as paused,
+  select d.low, d.ran_at, now.at, abs(extract(epoch from now.at - d.ran_at)) > %(lease)s as paused,
     coalesce(abs(extract(epoch from now.at - d.looked_at)) >= %(after)s / 4, true) or exists (
       select from rota.member m where m.state <> 'live' and m.ended_at > d.looked_at - interval '10 s') as scan
   from rota.duty d cross join (select clock_timestamp() as at) now
@@ -66,6 +66,10 @@ spared as (
   update rota.member m set beat_at = turn.at from turn
   where turn.paused and m.state = 'live' and abs(extract(epoch from turn.at - m.beat_at)) > %(lease)s / 2
 ),
+set_back as (
+  update rota.duty d set ran_at = greatest(d.ran_at, turn.ran_at) from turn
+  where d.name = 'retention' and turn.ran_at > turn.at + interval '{STEP_SECONDS} s'
+),
 took as (
   update rota.duty d set ran_at = turn.at, looked_at = case when turn.scan then turn.at else d.looked_at end,
     low = case when turn.scan then least({_SETTLED}, (
@@ -81,6 +85,7 @@ select turn.scan, array(select id from dead order by id) from turn
 
 - If the last sweep was more than a lease ago, members may have been unable to send heartbeats. All members whose last heartbeat
   is old, or in the future, get a new lease.
+- If the last sweep is in the future, the clock was set back. Housekeeping gets that time, because it may not have seen it.
 - A scan of the runs is due after a member has ended, and every `after / 4` seconds.
 - Each scan moves `low` up to the first run that is alive (see ALIVE).
 """

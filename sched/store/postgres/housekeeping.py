@@ -24,8 +24,8 @@ ROWS = "insert into rota.duty (name) values ('recovery'), ('retention'), ('turns
 ROUND = f"""
 select exists (select from rota.job j where {OLD_RULES}),
   exists (select from rota.job where policy ? 'expect') or exists (select from rota.expected),
-  extract(epoch from clock_timestamp() - ran_at)::float8
-from rota.duty where name = 'retention'
+  extract(epoch from clock_timestamp() - max(ran_at))::float8
+from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_timestamp()
 """
 
 

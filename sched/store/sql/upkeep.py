@@ -101,6 +101,8 @@ class Upkeep(Ledger):
         )
         if paused:
             yield Query(sa.update(t.member).where(m.state == "live").values(beat_at=now))
+        if swept and swept > shifted(now, STEP_SECONDS):  # housekeeping may not have seen that the clock was ahead
+            yield Query(sa.update(t.store).where(sa.func.coalesce(t.store.c.kept_at, "") < swept).values(kept_at=swept))
         if dead:
             yield Query(sa.update(t.member).where(m.id.in_(dead)).values(state="dead", ended_at=now))
         recent = yield Query(
@@ -243,8 +245,8 @@ class Upkeep(Ledger):
     def _follow_clock(self) -> Steps[list[str]]:
         """Corrects times that older zone rules have computed, or that lie ahead because the clock was set back."""
         now, r = (yield from self.now()), t.run.c
-        ((kept_at,),) = yield Query(sa.select(t.store.c.kept_at))
-        back = kept_at is not None and kept_at > shifted(now, STEP_SECONDS)
+        (seen,) = yield Query(sa.select(t.store.c.kept_at, t.store.c.swept_at))
+        back = any(at and at > shifted(now, STEP_SECONDS) for at in seen)
         lines = [f"the store's clock was set back to {now}"] if back else []
         if back:
             runs = yield from self.lock_runs(r.ended_at.is_(None))
