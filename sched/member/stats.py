@@ -100,9 +100,8 @@ class Stats:
 
     def observe(self, lag: Lag, seconds: Iterable[float]) -> None:
         """Adds measured lags to their histogram."""
-        buckets = [bucket(each) for each in seconds]
         with self._lock:
-            self._windows[0][lag].update(buckets)
+            self._windows[0][lag].update(map(bucket, seconds))
 
     def set(self, name: str, value: Any) -> None:
         """Sets a gauge to its current value."""
