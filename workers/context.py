@@ -53,9 +53,10 @@ class RunContext:
         self._trust = trust
         self._transaction: HandlerTransaction | None = None
         self.handler = attempt.handler.name
-        self.job_id = run.key.job_id
+        self.job_id, self.scheduled_for = run.key.job_id, datetime.fromisoformat(run.key.scheduled_for)
         self.is_catchup, self.missed = run.catchup, run.missed
         self.attempt, self.fence = run.attempt, run.fence
+        self.idempotency_key = str(run.key)
         self.deadline = None if timeout is None else datetime.now(UTC) + timedelta(seconds=timeout)
         self._limit = math.inf if timeout is None else time.monotonic() + timeout
         """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
@@ -93,14 +94,6 @@ class RunContext:
     def _span(self) -> AbstractContextManager[object]:
         names = {"rota.run": self.idempotency_key, "rota.attempt": self.attempt, "rota.queue": self._attempt.job.queue}
         return tracing.span(self.handler, self._attempt.policy.trace, names)
-
-    @property
-    def scheduled_for(self) -> datetime:
-        return datetime.fromisoformat(self._attempt.run.key.scheduled_for)
-
-    @property
-    def idempotency_key(self) -> str:
-        return str(self._attempt.run.key)
 
     @property
     def cancelled(self) -> bool:

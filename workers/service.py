@@ -175,6 +175,7 @@ class Worker:
         member, trust = await join(store, self._begin_link, "worker", settings.lease)
         self._stats.rejoin()
         log.info("worker %s joined, queues %s", member, ", ".join(self._queues))
+        context = partial(RunContext, pools=self._pools, trust=trust)
         pipeline = Pipeline(
             store,
             self._begin_link,
@@ -182,9 +183,7 @@ class Worker:
             consumer=self._consumer,
             publisher=self._publisher,
             handlers=self._app.handlers,
-            execute=partial(
-                Executor, settings.concurrency, lambda attempt: RunContext(attempt, self._pools, trust), self._isolated
-            ),
+            execute=partial(Executor, settings.concurrency, context, self._isolated),
             member=member,
             trust=trust,
             settings=settings,

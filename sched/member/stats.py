@@ -100,8 +100,9 @@ class Stats:
 
     def observe(self, lag: Lag, seconds: Iterable[float]) -> None:
         """Adds measured lags to their histogram."""
+        buckets = [bucket(each) for each in seconds]
         with self._lock:
-            self._windows[0][lag].update(map(bucket, seconds))
+            self._windows[0][lag].update(buckets)
 
     def set(self, name: str, value: Any) -> None:
         """Sets a gauge to its current value."""

@@ -49,7 +49,7 @@ took as (
   returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
-    date_part('epoch', r.claimed_at - r.due_at), date_part('epoch', r.begun_at - r.claimed_at),
+    extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
     r.policy::text, r.checkpoint::text, r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null
 )
