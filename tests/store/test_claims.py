@@ -22,7 +22,7 @@ from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.store.postgres import scheduling
 from rota.sched.store.postgres.lanes import TRAIL, LaneBook
 from rota.sched.store.postgres.link import drive
-from rota.sched.store.postgres.text import WAKE_CHANNEL
+from rota.sched.store.postgres.text import HELD, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -357,6 +357,25 @@ def test_a_scheduler_is_not_quiet_with(reason, house, quiet):
     if reason == "a job that is due soon":
         house.submit(house.job(when=Once(after=9)))
     assert not quiet(["mail"] if reason == "a full queue" else ()).quiet
+
+
+def test_a_scheduler_is_not_quiet_while_runs_are_held(house, quiet):
+    house.submit()
+    assert quiet().dispatches == []  # its first claim has taken the job
+    house.sql(f"update rota.run set state = 'held', ready_at = {HELD}")
+    (me,) = house.store.schedulers.values()
+    me.turn_at = float("inf")  # their limits have no room
+    assert not quiet().quiet
+
+
+@pytest.mark.parametrize("note", ["", SLOT_NOTE])
+def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
+    assert quiet().quiet
+    (me,) = house.store.schedulers.values()
+    me.parts, woken = [1], []  # another scheduler leads
+    house.store._hear(note, lambda: woken.append(note), print)
+    assert woken
+    assert not me.quiet
 
 
 async def test_a_sweep_of_another_scheduler_wakes_a_sleeping_one(house, store_url, monkeypatch):
