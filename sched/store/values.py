@@ -31,7 +31,7 @@ class Claimed:
     wait: seconds until the next claim is worthwhile, unless a notification arrives earlier.
     firing: schedules are due or held runs may start, so call `fire`.
     queues: queues that are not paused, with their caps on runs that are published but have not begun. None: not read this time.
-    quiet: nothing has happened for a while, so looks for events and at queues can wait until the next claim.
+    quiet: nothing has happened for a while, so the scheduler checks events and queues only after each claim.
     """
 
     dispatches: list[Dispatch]

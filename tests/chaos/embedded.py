@@ -22,7 +22,7 @@ OWED = """
 select (select count(*) from rota_run where ended_at is null)
   + (select count(*) from rota_job where (julianday(next_run_at) - julianday(created_at)) * 86400 < 0.5)
 """
-"""Live runs and jobs without a delay. They have to end whatever the clock has done."""
+"""Counts live runs and jobs without a delay. They must end even if the clock was set back."""
 
 
 class Clocked(Embedded):

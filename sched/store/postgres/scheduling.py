@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from rota.sched.store.postgres.lanes import Lane
 
 POLL_SECONDS, POLL_SHARE = 1.0, 0.05
-"""The time between polls, busy or idle. With thousands of lanes, polls may take up to a twentieth of the scheduler's time."""
+"""The usual time between polls. With thousands of lanes, polls may take up to a twentieth of the scheduler's time."""
 QUIET_SECONDS = 10.0
 """If nothing has happened for this long, and nothing is due within this time, polls come only every MAX_PAUSE seconds."""
 DEEP_SECONDS, DEEP = 5.0, timedelta(seconds=20)
