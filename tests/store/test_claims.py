@@ -361,9 +361,11 @@ def test_a_scheduler_is_not_quiet_with(reason, house, quiet):
 
 def test_a_scheduler_is_not_quiet_while_runs_are_held(house, quiet):
     house.submit()
-    assert quiet().dispatches == []  # its first claim has taken the job
-    house.sql(f"update rota.run set state = 'held', ready_at = {HELD}")
+    quiet()  # claims the job
     (me,) = house.store.schedulers.values()
+    me.quiet_at = 0.0
+    assert quiet().quiet
+    house.sql(f"update rota.run set state = 'held', ready_at = {HELD}")
     me.turn_at = float("inf")  # their limits have no room
     assert not quiet().quiet
 
