@@ -15,6 +15,11 @@ from rota.sched.store.values import NewMember
 from servers import MariaDB
 
 from tests.conftest import own
+from tests.store.sql import (  # noqa: F401
+    execute,
+    test_a_job_costs_the_same_in_a_large_store,
+    test_the_printed_schema_is_a_working_store,
+)
 
 pytestmark = pytest.mark.xdist_group("mariadb")
 
@@ -36,6 +41,13 @@ def bed(url):
         yield bed
     with engine.begin() as connection:
         connection.execute(sa.text(f"drop database {name}"))
+
+
+@pytest.fixture
+def effort(house):
+    """Counts the rows and index entries that the server reads."""
+    counters = sa.text("show session status where variable_name regexp '^Handler_(read|icp_attempts)'")
+    return lambda: sum(int(value) for _, value in house.run(execute(counters)))
 
 
 def test_two_processes_can_do_the_same_at_the_same_time(house):

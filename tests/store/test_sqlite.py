@@ -1,6 +1,7 @@
 """Runs the conformance suite on the SQL store with SQLite."""
 
 import asyncio
+import sqlite3
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
@@ -14,13 +15,12 @@ from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_on
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.sql.tables import VERSION
-from rota.sched.store.transaction import Query, transaction
 
-
-@transaction()
-def statements(*texts):
-    for text in texts:
-        yield Query(sa.text(text))
+from tests.store.sql import (  # noqa: F401
+    execute,
+    test_a_job_costs_the_same_in_a_large_store,
+    test_the_printed_schema_is_a_working_store,
+)
 
 
 @pytest.fixture
@@ -29,13 +29,37 @@ def bed(tmp_path):
         yield bed
 
 
+@pytest.fixture
+def connection(house):
+    return house.link._connection.connection.driver_connection
+
+
+@pytest.fixture
+def effort(connection):
+    """Counts the instructions of SQLite's virtual machine, in tens."""
+    steps = []
+    connection.set_progress_handler(lambda: steps.append(None), 10)
+    return lambda: len(steps)
+
+
+def test_a_sweep_recovers_more_runs_than_a_statement_has_parameters(house, connection):
+    """By default, SQLite allows 32,766 parameters. A full queue has 20,000 runs."""
+    lost, scheduler = house.join(), house.join()
+    house.submit(*(house.job() for _ in range(1500)))
+    assert len(house.claim(lost, 1500)) == 1500
+    connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 1000)
+    house.lose(scheduler, lost)
+    assert [len(house.claim(scheduler)) for _ in range(4)] == [500, 500, 500, 0]
+
+
 def test_an_older_store_gets_the_new_tables(bed):
     with closing(bed.store.link("test")) as link:
-        link.run(statements("drop table rota_expected", "update rota_store set version = 1"))
+        link.run(execute(sa.text("drop table rota_expected")))
+        link.run(execute(sa.text("update rota_store set version = 1")))
         assert link.run(bed.store.checkup())[0].remedy == "run `rota migrate`"
         assert bed.store.migrate() == str(VERSION)
         assert link.run(bed.store.checkup())[0].state == "ok"
-        link.run(statements("select * from rota_expected"))
+        link.run(execute(sa.text("select * from rota_expected")))
 
 
 def test_the_status_shows_a_day_that_should_have_been_deleted(house):

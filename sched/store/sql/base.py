@@ -26,17 +26,24 @@ CLOCKS = {
 }
 """The statement that reads the clock of each server. SQLite has no server, so its clock is that of this host."""
 
+MOST_KEYS = 250
+"""The most keys in one statement. SQLite limits the number of parameters, and MariaDB plans long lists badly."""
+
 # Frequent statements are built once, because that takes SQLAlchemy longer than the database needs to run them.
 _ALIVE = sa.select(t.member.c.id).where(t.member.c.id == sa.bindparam("member"), t.member.c.state == "live")
 _CHECK_LIVE = _ALIVE.with_for_update(read=True)
 _COUNT_ON = sa.update(t.number).values(last=t.number.c.last + sa.bindparam("count"))
 _LAST = sa.select(t.number.c.last)
 _RUNS = sa.select(*t.RUN).order_by(t.run.c.job_id, t.run.c.scheduled_for)
-_IN_KEYS = sa.tuple_(t.run.c.job_id, t.run.c.scheduled_for).in_(sa.bindparam("keys", expanding=True))
+# With the last condition alone, SQLite and MariaDB read the whole table.
+_IN_KEYS = sa.and_(
+    t.run.c.job_id.in_(sa.bindparam("jobs", expanding=True)),
+    t.run.c.scheduled_for.between(sa.bindparam("first"), sa.bindparam("last")),
+    sa.tuple_(t.run.c.job_id, t.run.c.scheduled_for).in_(sa.bindparam("keys", expanding=True)),
+)
 _LOCK_KEYS = _RUNS.where(_IN_KEYS).with_for_update()
 _KNOWN_KEYS = sa.select(*t.RUN[:2]).where(_IN_KEYS)
-# With the keys alone, MariaDB reads the whole table to delete one row.
-_FORGET = sa.delete(t.run).where(t.run.c.job_id.in_(sa.bindparam("jobs", expanding=True)), _IN_KEYS)
+_FORGET = sa.delete(t.run).where(_IN_KEYS)
 _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)
 
@@ -76,7 +83,7 @@ class Base(BaseStore):
     @staticmethod
     def runs_of(keys: Collection[RunKey]) -> Steps[dict[RunKey, Run]]:
         """Locks the runs with these keys."""
-        rows = (yield Query(_LOCK_KEYS, {"keys": sorted(keys)})) if keys else []
+        rows = yield from _by_keys(_LOCK_KEYS, keys)
         return {run.key: run for row in rows if (run := Run(*row))}
 
     @staticmethod
@@ -96,18 +103,25 @@ class Base(BaseStore):
     @staticmethod
     def forget(keys: Sequence[tuple[str, str]]) -> Steps[None]:
         """Deletes runs."""
-        yield Query(_FORGET, {"keys": keys, "jobs": [job_id for job_id, _ in keys]})
+        yield from _by_keys(_FORGET, keys)
 
     @staticmethod
     def add(runs: Sequence[Run]) -> Steps[list[Run]]:
         """Stores new runs. Skips ticks that already have a run."""
-        if not runs:
-            return []
-        known = {tuple(row) for row in (yield Query(_KNOWN_KEYS, {"keys": [run.key for run in runs]}))}
+        known = {tuple(row) for row in (yield from _by_keys(_KNOWN_KEYS, [run.key for run in runs]))}
         new = [run for run in runs if run.key not in known]
         if new:
             yield Query(_INSERT, [run._asdict() for run in new])
         return new
+
+
+def _by_keys(statement: sa.Executable, keys: Iterable[tuple[str, str]]) -> Steps[list[Any]]:
+    """Runs a statement for the runs with these keys, in the order of the keys."""
+    keys, rows = sorted(keys), []
+    for some in (keys[n : n + MOST_KEYS] for n in range(0, len(keys), MOST_KEYS)):
+        jobs, ticks = zip(*some, strict=True)
+        rows += yield Query(statement, {"keys": some, "jobs": jobs, "first": min(ticks), "last": max(ticks)})
+    return rows
 
 
 def _death(run: Run, number: int) -> dict[str, Any]:

@@ -40,22 +40,23 @@ POLL_SECONDS = 1.0
 """The longest pause between two claims of a scheduler."""
 
 _j, _r = t.job.c, t.run.c
-_GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(t.queue.c.paused.is_(False))
+_GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
 _NOW: Any = sa.bindparam("now")
 _LIMIT: Any = sa.bindparam("limit")
 _QUEUE: Any = sa.bindparam("queue")
-_DUE = sa.select(t.job).where(_j.paused.is_(False), _j.held.is_(False), _j.next_run_at <= _NOW)
+# Do not write `.is_(False)`: MariaDB uses no index for it.
+_DUE = sa.select(t.job).where(~_j.paused, ~_j.held, _j.next_run_at <= _NOW)
 _DUE = _DUE.order_by(_j.next_run_at).limit(_LIMIT)
-_DUE_JOBS = _DUE.where(_j.queue == _QUEUE, _j.recurring.is_(False)).with_for_update(skip_locked=True)
-_DUE_SCHEDULES = _DUE.where(
-    _j.recurring.is_(True), _j.queue.in_(sa.bindparam("queues", expanding=True))
-).with_for_update(skip_locked=True)
+_DUE_JOBS = _DUE.where(_j.queue == _QUEUE, ~_j.recurring).with_for_update(skip_locked=True)
+_DUE_SCHEDULES = _DUE.where(_j.recurring, _j.queue.in_(sa.bindparam("queues", expanding=True))).with_for_update(
+    skip_locked=True
+)
 _READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
 _CLAIMED = sa.delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
 _LIVE = sa.select(_r.job_id).where(_r.ended_at.is_(None), _r.job_id == sa.bindparam("job")).limit(1)
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id)
-_FREE = sa.select(t.job).where(_j.held, _j.paused.is_(False), ~_ALIVE)
+_FREE = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
 """Schedules that can continue, because their runs have ended."""
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
@@ -66,10 +67,10 @@ def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
     """The statement that reads when the next job, schedule and ready run of each queue is due."""
     parts = []
     for queue in queues:
-        mine = (_j.queue == queue, _j.paused.is_(False), _j.held.is_(False))
+        mine = (_j.queue == queue, ~_j.paused, ~_j.held)
         for kind, column, where in (
-            ("job", _j.next_run_at, (*mine, _j.recurring.is_(False))),
-            ("schedule", _j.next_run_at, (*mine, _j.recurring.is_(True))),
+            ("job", _j.next_run_at, (*mine, ~_j.recurring)),
+            ("schedule", _j.next_run_at, (*mine, _j.recurring)),
             ("run", _r.ready_at, (_r.queue == queue, _r.ready_at.is_not(None))),
         ):
             parts.append(sa.select(sa.literal(kind), sa.literal(queue), sa.func.min(column)).where(*where))

@@ -208,7 +208,6 @@ class SqlStore(Reading):
 
     def migrate(self) -> str:
         """Creates the schema, and returns its version. Idempotent."""
-        row = {"id": str(uuid.uuid4()), "version": t.VERSION, "swept_at": None}
         with translated():
             for _ in range(3):  # another host may create the same tables right now
                 with suppress(exc.OperationalError, exc.ProgrammingError), self._engine.begin() as connection:
@@ -218,8 +217,8 @@ class SqlStore(Reading):
                 t.metadata.create_all(self._engine)
             with suppress(exc.IntegrityError), self._engine.begin() as connection:
                 if connection.execute(sa.select(t.store.c.id)).first() is None:
-                    connection.execute(sa.insert(t.number), {"name": "number", "last": 0})
-                    connection.execute(sa.insert(t.store), row)
+                    for statement in _first_rows():
+                        connection.execute(statement)
             with self._engine.begin() as connection:
                 older = t.store.c.version < t.VERSION  # so far, new versions have only added tables
                 connection.execute(sa.update(t.store).where(older).values(version=t.VERSION))
@@ -229,7 +228,16 @@ class SqlStore(Reading):
         """The statements that `migrate` would run on an empty store."""
         things: list[Any] = [CreateTable(table) for table in t.metadata.sorted_tables]
         things += [CreateIndex(index) for table in t.metadata.sorted_tables for index in table.indexes]
-        return "".join(f"{str(each.compile(dialect=self._engine.dialect)).strip()};\n\n" for each in things)
+        texts = (each.compile(self._engine, compile_kwargs={"literal_binds": True}) for each in things + _first_rows())
+        return "".join(f"{str(text).strip()};\n\n" for text in texts)
+
+
+def _first_rows() -> list[sa.Insert]:
+    """The rows of a new store. The counter comes first, because its key stops a second host that migrates at the same time."""
+    return [
+        sa.insert(t.number).values(name="number", last=0),
+        sa.insert(t.store).values(id=str(uuid.uuid4()), version=t.VERSION),
+    ]
 
 
 def _wrong(connection: object, wanted: str) -> UsageError:

@@ -232,7 +232,7 @@ class Upkeep(Ledger):
         )
         live = sa.select(t.run.c.queue).where(sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead"))
         used = (served, live, sa.select(t.job.c.queue), sa.select(t.handler.c.queue))
-        idle = (t.queue.c.paused.is_(False), *(t.queue.c.name.not_in(names) for names in used))
+        idle = (~t.queue.c.paused, *(t.queue.c.name.not_in(names) for names in used))
         return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.name).where(*idle))))
 
     @transaction()

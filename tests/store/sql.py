@@ -1,0 +1,61 @@
+"""Tests of the SQL store that SQLite and MariaDB share. Each provides `effort`, which returns the work of the database so far."""
+
+import pytest
+import sqlalchemy as sa
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.ids import new_job_id
+from rota.sched.model.edits import Trigger
+from rota.sched.model.ledger import Run, shifted
+from rota.sched.model.run import End
+from rota.sched.store.sql import tables as t
+from rota.sched.store.transaction import Query, transaction
+from rota.sched.timing.schedule import Once, every
+
+
+@transaction()
+def execute(statement, params=None):
+    return (yield Query(statement, params))
+
+
+@pytest.mark.parametrize("batch", [1, 20])
+@pytest.mark.parametrize("stored", ["later jobs", "ended jobs", "ended ticks"])
+def test_a_job_costs_the_same_in_a_large_store(house, effort, stored, batch):
+    scheduler, worker, schedule = house.join(), house.join("worker"), house.job(when=every("1000d"))
+    house.submit(schedule)
+
+    def grow(numbers):
+        now = rfc3339(house.now())
+        if stored == "later jobs":
+            house.submit(*(house.job(when=Once(after=3600)) for _ in numbers))
+            return
+        keys = [(schedule.id if stored == "ended ticks" else new_job_id(), shifted(now, -60 - n)) for n in numbers]
+        runs = [
+            Run(*key, "succeeded", "mail", "send", None, None, "{}", None, due_at=now, claimed_at=now, ended_at=now)
+            for key in keys
+        ]
+        house.run(execute(sa.insert(t.run), [run._asdict() for run in runs]))
+
+    def cost():
+        house.change(schedule.id, Trigger("me@here"))
+        before = effort()
+        house.submit(*(house.job() for _ in range(batch)))
+        begun = house.begin(worker, *house.claim(scheduler))
+        assert len(begun) == batch + 1
+        assert not house.run(house.store.settle([End(run.key, run.fence, "succeeded") for run in begun]))
+        return effort() - before
+
+    grow(range(300))
+    small = cost()
+    grow(range(300, 3000))
+    large = cost()
+    assert large < 1.5 * small, (small, large)
+
+
+def test_the_printed_schema_is_a_working_store(house):
+    """`rota migrate --sql` prints it."""
+    for table in t.metadata.sorted_tables:
+        house.run(execute(sa.schema.DropTable(table)))
+    for statement in house.store.migration_sql().split(";")[:-1]:
+        house.run(execute(sa.text(statement)))
+    assert house.run(house.store.checkup())[0].state == "ok"
+    assert house.started()
