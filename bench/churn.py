@@ -187,7 +187,7 @@ def main() -> None:
         jobs=Size(2_000_000, 300_000, 10_000, "jobs to run"),
         samples=Size(20, 6, 2, "number of samples"),
         minutes=Size(18.0, 6.0, 3.0, "time limit: the benchmark ends with the samples that it has by then"),
-        settle=Size(45.0, 45.0, 5.0, "seconds before the first sample, because low watermarks trail by half a minute"),
+        settle=Size(330.0, 45.0, 5.0, "seconds before the first sample. Sweeps cost more and more for five minutes"),
         reconcile_after=Size(
             60, 60, 20, "ROTA_RECONCILE_AFTER in seconds: the reconciler runs four times in this period"
         ),

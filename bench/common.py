@@ -62,8 +62,8 @@ SERVER_SETTINGS = (
 # This must be one statement. Between two statements, a claim could move a job from `job`, which the second one reads, to `run`,
 # which the first one has already read.
 WORK_LEFT = """
-select exists(select from rota.run) or exists(select from generate_series(0, 63) part cross join rota.queue q cross join lateral (
-  select from rota.job j where j.part = part::smallint and j.queue = q.name and j.schedule is null and not j.paused
+select exists(select from rota.run) or exists(select from generate_series(0, 63) n cross join rota.queue q cross join lateral (
+  select from rota.job j where j.part = n::smallint and j.queue = q.name and j.schedule is null and not j.paused
     and j.next_run_at <= now() order by j.next_run_at limit 1) d)
 """
 LIBRARIES = ("psycopg", "pika", "sqlalchemy")
