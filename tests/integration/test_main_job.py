@@ -13,6 +13,7 @@ from app import echo, effect, flaky_effect
 from rota import Client, after, every
 
 from tests.conftest import BOUND
+from tests.field.broker import ready
 from tests.integration.conftest import fleet_on, ready_fleet
 
 
@@ -136,17 +137,9 @@ def test_the_first_job_of_a_new_queue_does_not_wait_for_a_sweep(fleet):
     assert waited[2] < 2.5, f"five new queues took {waited} s"
 
 
-def command_consumers(connection):
-    channel = connection.channel()
-    try:
-        return channel.queue_declare("rota.commands", passive=True).method.consumer_count
-    except pika.exceptions.ChannelClosedByBroker:
-        return 0  # not declared yet
-
-
 def test_a_service_can_submit_over_plain_amqp(fleet, make_user):
     connection = pika.BlockingConnection(pika.URLParameters(make_user("shop")))
-    fleet.until("a scheduler to consume commands", lambda: command_consumers(connection))
+    fleet.until_connected()
     channel = connection.channel()
     answers = channel.queue_declare("", exclusive=True).method.queue
 
@@ -168,7 +161,7 @@ def test_a_service_can_submit_over_plain_amqp(fleet, make_user):
     fleet.until("the effect", lambda: fleet.effects("amqp") == 1)
     assert submit(b"{nonsense")["ok"] is False
     channel.cancel()
-    assert channel.queue_declare("rota.parked", passive=True).method.message_count == 0
+    assert ready(fleet.env["ROTA_BROKER"], "rota.parked") == 0
     connection.close()
 
 

@@ -31,7 +31,8 @@ def test_a_schedule_that_fails_is_overdue_until_a_run_succeeds(fleet):
         client.pause("nightly", reason="it fails")
         assert [reason.code for reason in client.explain("nightly")][:2] == ["overdue", "paused"]
         why = " UTC, but one is expected every 26h"
-        assert "schedules are overdue   partitions 64 owned" in fleet.rota("status")
+        headline = "schedules are overdue   partitions 64 owned"
+        fleet.until("the new scheduler to report its connection", lambda: headline in fleet.rota("status"))
         assert "\noverdue nightly (paused): no run has succeeded since 20" in fleet.rota("status")
         assert "\n  Overdue. No run has succeeded since 20" in fleet.rota("show", "nightly")
         assert "\nPaused. ann@web-1 paused it at " in fleet.rota("explain", "nightly")
