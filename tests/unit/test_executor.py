@@ -188,3 +188,19 @@ async def test_a_worker_with_more_stuck_handlers_than_slots_stops():
     executor.stuck.add("three")
     await worker._give_up_overdue(SimpleNamespace(executor=executor), stop)
     assert (stop.is_set(), worker._code) == (True, 1)
+
+
+def test_a_thread_that_outlives_the_event_loop_ends_quietly(monkeypatch):
+    errors, gate, before = [], threading.Event(), set(threading.enumerate())
+    monkeypatch.setattr(threading, "excepthook", errors.append)
+
+    async def work():
+        executor = Executor(1, lambda attempt: attempt, None, lambda _: None)
+        executor.submit([Attempt(lambda: gate.wait(BOUND))])
+        executor.close()
+
+    asyncio.run(work())
+    (thread,) = [each for each in threading.enumerate() if each.name == "handler" and each not in before]
+    gate.set()
+    thread.join(BOUND)
+    assert (thread.is_alive(), errors) == (False, [])
