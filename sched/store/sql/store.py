@@ -229,7 +229,10 @@ class SqlStore(Reading):
         things: list[Any] = [CreateTable(table) for table in t.metadata.sorted_tables]
         things += [CreateIndex(index) for table in t.metadata.sorted_tables for index in table.indexes]
         texts = (each.compile(self._engine, compile_kwargs={"literal_binds": True}) for each in things + _first_rows())
-        return "".join(f"{str(text).strip()};\n\n" for text in texts)
+        warning = (
+            "-- This script contains the id of one store. Run `rota migrate --sql` again for each other store.\n\n"
+        )
+        return warning + "".join(f"{str(text).strip()};\n\n" for text in texts)
 
 
 def _first_rows() -> list[sa.Insert]:
