@@ -27,7 +27,7 @@ CLOCKS = {
 """The statement that reads the clock of each server. SQLite has no server, so its clock is that of this host."""
 
 MOST_KEYS = 250
-"""The most keys in one statement. SQLite limits the number of parameters, and MariaDB plans long lists badly."""
+"""The most keys in one statement. SQLite limits the number of parameters."""
 
 # Frequent statements are built once, because that takes SQLAlchemy longer than the database needs to run them.
 _ALIVE = sa.select(t.member.c.id).where(t.member.c.id == sa.bindparam("member"), t.member.c.state == "live")
