@@ -43,8 +43,8 @@ up: setup ## start servers, two schedulers and two workers in the background, pr
 down: python ## stop what `make up` started
 	@$(PYTHON) compose/stack.py down
 
-demo: python ## run real jobs for half a minute while processes are killed, then print a summary (STACK=embedded or servers)
-	@$(SERVICES) demo $(STACK)
+demo: python ## run real jobs for half a minute while processes are killed, without servers (STACK=servers: on Postgres and RabbitMQ)
+	@$(SERVICES) demo "$(STACK)"
 
 chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... STACK=embedded)
 	@$(VENV)/python tests/chaos/$(if $(filter embedded,$(STACK)),embedded,run).py $(if $(SECONDS),--seconds $(SECONDS)) $(if $(JOBS),--jobs $(JOBS)) \

@@ -1,4 +1,4 @@
-"""The demo app: handlers for `make demo`, `make up` and experiments.
+"""The demo app: handlers for `make demo STACK=servers`, `make up` and experiments.
 
 Create its tables with `python app.py`, and run it with `rota worker app:app` and this folder on the path. Most handlers insert
 a row into `demo_effect`. That table deliberately has no unique key, so a run with two effects shows.

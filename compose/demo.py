@@ -1,4 +1,4 @@
-"""Run Rota end to end for half a minute, with failures on purpose. `make demo` runs this script.
+"""Run Rota end to end for half a minute, with failures on purpose. `make demo STACK=servers` runs this script.
 
 The demo submits jobs by the Python API, the command line and AMQP, and adds schedules in several time zones. Some
 handlers fail. The demo kills a worker and a scheduler (SIGKILL) while they have runs in flight. It also freezes a worker

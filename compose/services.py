@@ -6,7 +6,7 @@
     services.py down                              stop the servers
     services.py status [--json]                   list the running servers
     services.py run [--rabbitmq4] -- COMMAND...   run a command with the servers, and stop those it started
-    services.py demo [embedded|servers]           run the demo, by default on servers if possible
+    services.py demo [embedded|servers]           run the demo, by default without servers
     services.py rabbitmq4 up|down                 start or stop a RabbitMQ 4.x node next to the system's older version
     services.py clean                             stop the servers and delete their data
 
@@ -84,22 +84,22 @@ def run(services: Services, options: argparse.Namespace) -> int:
 
 
 def demo(services: Services, options: argparse.Namespace) -> int:
-    """Run the demo on servers if there are any, or if they can be installed. Otherwise run it without."""
-    python, stack = str(ROOT / ".venv" / "bin" / "python"), options.stack
+    """Run the demo on the embedded store and broker, or on Postgres and RabbitMQ."""
+    stack = options.stack or "embedded"
+    if stack not in {"embedded", "servers"}:
+        print(
+            f"there is no stack {stack!r}: use STACK=embedded, which is the default, or STACK=servers", file=sys.stderr
+        )
+        return 2
     with services.locked():
-        venv.ensure(ROOT)
-        if stack != "embedded":
-            try:
-                _install(services)
-            except Missing as error:
-                if stack == "servers":
-                    raise
-                print(f"running without servers: {error}", file=sys.stderr, flush=True)
-                stack = "embedded"
+        if stack == "servers":
+            _install(services)
+        python = str(venv.ensure_demo(ROOT) / "bin" / "python")
+    env = {name: value for name, value in os.environ.items() if name != "ROTA_METRICS"}  # it needs an extra
     if stack == "embedded":
-        return foreground.run([python, str(ROOT / "compose" / "embedded.py")], dict(os.environ))
+        return foreground.run([python, str(ROOT / "compose" / "embedded.py")], env)
     with services.use() as urls:
-        return foreground.run([python, str(ROOT / "compose" / "demo.py")], {**os.environ, **urls.environment()})
+        return foreground.run([python, str(ROOT / "compose" / "demo.py")], {**env, **urls.environment()})
 
 
 def rabbitmq4(services: Services, options: argparse.Namespace) -> int:
@@ -135,7 +135,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     verbs.choices["run"].add_argument("--rabbitmq4", action="store_true")
     verbs.choices["run"].add_argument("command", nargs=argparse.REMAINDER)
-    verbs.choices["demo"].add_argument("stack", nargs="?", choices=("embedded", "servers"))
+    verbs.choices["demo"].add_argument("stack", nargs="?", help="embedded (the default) or servers")
     verbs.choices["rabbitmq4"].add_argument("verb", choices=("up", "down"))
     return parser
 
@@ -143,6 +143,7 @@ def _parser() -> argparse.ArgumentParser:
 def main() -> int:
     options = _parser().parse_args()
     try:
+        venv.check_python()
         with signals.raised():
             status: int = options.action(Services(ROOT), options)
     except ServerError as error:

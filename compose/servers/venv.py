@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 import shutil
 import subprocess
 import sys
@@ -12,17 +13,58 @@ from servers.errors import Missing
 from servers.install import debian
 
 OLDEST = (3, 11)
+LOCK = "requirements-dev.txt"
+
+
+def check_python() -> None:
+    """Raise `Missing` if this Python is too old for Rota."""
+    if sys.version_info < OLDEST:
+        raise Missing(
+            f"Rota needs Python 3.11 or newer, but this is {sys.version.split()[0]}: run `make PYTHON=python3.11 ...`"
+        )
 
 
 def ensure(root: Path) -> None:
     """Create `.venv` with Rota and its locked dependencies, unless it is up to date. Raises `Missing`."""
-    folder, lock = Path(root).absolute() / ".venv", Path(root) / "requirements-dev.txt"
-    wanted = _fingerprint([lock, Path(root) / "pyproject.toml"], root)
+    folder, wanted = Path(root).absolute() / ".venv", _wanted(root)
     if _up_to_date(folder, wanted):
         return
-    _install("Rota's tools", folder, "-r", str(lock))
-    _install("Rota", folder, "--no-deps", "--no-build-isolation", "-e", str(root))
-    _stamp(folder).write_text(wanted, encoding="ascii")
+    _install("Rota's tools", folder, "-r", str(Path(root) / LOCK))
+    _install_rota(folder, root, wanted)
+
+
+def ensure_demo(root: Path) -> Path:
+    """Return an environment in which the demo can run. Raises `Missing`.
+
+    That is `.venv` if it is up to date. Otherwise it is `.rota/demo-venv`, with only Rota and what Rota needs to run.
+    """
+    root, wanted = Path(root).absolute(), _wanted(root)
+    folder = root / ".rota" / "demo-venv"
+    for ready in (root / ".venv", folder):
+        if _up_to_date(ready, wanted):
+            return ready
+    _create(folder)  # from scratch, because an interrupted pip can leave half a package that counts as installed
+    needed = folder / "requirements.txt"
+    needed.write_text(runtime_lock(root), encoding="utf-8")
+    # The demo imports a small part of these packages, so compiling them all would take longer than it saves.
+    _install("Rota's dependencies", folder, "--no-deps", "--no-compile", "-r", str(needed))
+    _install_rota(folder, root, wanted)
+    return folder
+
+
+def runtime_lock(root: Path) -> str:
+    """Return the entries of the lock file that Rota needs to be built and to run, with their markers and hashes.
+
+    Each entry ends with a comment that lists the packages which require it.
+    """
+    import tomllib  # noqa: PLC0415 - an older Python must get as far as `check_python`
+
+    settings = tomllib.loads((root / "pyproject.toml").read_text(encoding="utf-8"))
+    needed = {_name(each) for each in (*settings["build-system"]["requires"], *settings["project"]["dependencies"])}
+    entries = re.findall(r"^\w.*\n(?: .*\n)*", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
+    while more := {_name(each) for each in entries if needed & set(each.partition("# via")[2].split())} - needed:
+        needed |= more
+    return "".join(each for each in entries if _name(each) in needed)
 
 
 def ensure_latest(root: Path) -> None:
@@ -39,9 +81,20 @@ def ensure_tools(folder: Path, requirements: Path) -> None:
         _stamp(folder).write_text(wanted, encoding="ascii")
 
 
+def _name(requirement: str) -> str:
+    """Return the name of a requirement's package, as the lock file spells it."""
+    return re.sub(r"[_.]", "-", re.split(r"[^\w.-]", requirement)[0]).lower()
+
+
+def _install_rota(folder: Path, root: Path, wanted: str) -> None:
+    _install("Rota", folder, "--no-deps", "--no-build-isolation", "-e", str(root))
+    _stamp(folder).write_text(wanted, encoding="ascii")
+
+
 def _install(what: str, folder: Path, *options: str) -> None:
-    if not (folder / "bin" / "pip").exists():
+    if not all((folder / "bin" / program).exists() for program in ("python", "pip")):
         _create(folder)
+    _stamp(folder).unlink(missing_ok=True)
     print(f"installing {what} into {folder.name} ...", file=sys.stderr, flush=True)
     command = [str(folder / "bin" / "pip"), "install", "-qq", *options]
     if subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode:
@@ -53,14 +106,11 @@ def _stamp(folder: Path) -> Path:
 
 
 def _up_to_date(folder: Path, wanted: str) -> bool:
-    return _stamp(folder).exists() and _stamp(folder).read_text(encoding="ascii") == wanted
+    whole = _stamp(folder).exists() and (folder / "bin" / "python").exists()  # the link breaks if its Python is removed
+    return whole and _stamp(folder).read_text(encoding="ascii") == wanted
 
 
 def _create(folder: Path) -> None:
-    if sys.version_info < OLDEST:
-        raise Missing(
-            f"Rota needs Python 3.11 or newer, but this is {sys.version.split()[0]}: run `make PYTHON=python3.11 ...`"
-        )
     try:
         import ensurepip  # noqa: F401, PLC0415 - Debian has it in a separate package, python3-venv
     except ImportError:
@@ -68,6 +118,10 @@ def _create(folder: Path) -> None:
     shutil.rmtree(folder, ignore_errors=True)
     if subprocess.run([sys.executable, "-m", "venv", folder], check=False).returncode:
         raise Missing(f"cannot create the virtual environment: `{sys.executable} -m venv {folder}` failed (see above)")
+
+
+def _wanted(root: Path) -> str:
+    return _fingerprint([Path(root) / LOCK, Path(root) / "pyproject.toml"], root)
 
 
 def _fingerprint(sources: list[Path], place: Path) -> str:
