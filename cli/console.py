@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.cli import common, logs, output
 from rota.cli.common import STORE, command, text
+from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ def load_server() -> Any:
     try:
         from rota.cli.web import server  # noqa: PLC0415 - an extra
     except ModuleNotFoundError as error:
-        raise UsageError(f"the console needs {error.name}: run `pip install 'rota[web]'`") from None
+        raise extras.missing("the console", "web") from error
     return server
 
 

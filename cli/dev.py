@@ -1,6 +1,6 @@
 """`rota dev`: a scheduler, a worker and a live view in one process.
 
-The console is served, too, if `rota[web]` is installed.
+The console is served, too, if the extra `web` is installed.
 
 Without ROTA_STORE, the jobs are in an SQLite file in the folder `.rota`. Without ROTA_BROKER, the messages are in this process. If
 the process is killed, the next start recovers its runs.
@@ -16,7 +16,6 @@ import sys
 import traceback
 from contextlib import closing, suppress
 from dataclasses import replace
-from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -24,6 +23,7 @@ import typer
 from rota.cli import common, logs, output
 from rota.cli.common import BROKER, DEV_FILE, DEV_FOLDER, command, text
 from rota.cli.console import address_of, load_server, open_socket
+from rota.sched.base import extras
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import RunKey
@@ -134,7 +134,7 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float]) -> str
         await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store)
         place = _open_console(settings)
         console = (
-            "install rota[web] for a console in the browser"
+            str(extras.missing("the console in the browser", "web"))
             if place is None
             else f"the console is at {address_of(place)}"
         )
@@ -169,7 +169,7 @@ async def _apply(store: Store, app: App, *, prune: bool) -> None:
 
 def _open_console(settings: Settings) -> socket.socket | None:
     """Opens the address of the console, or any free port if it is in use. None if the console is not installed."""
-    if find_spec("uvicorn") is None:
+    if not extras.installed("web"):
         return None
     try:
         return open_socket(settings.web)

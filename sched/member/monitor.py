@@ -1,4 +1,4 @@
-"""Serves the metrics and the health of a member over HTTP, from a thread of its own. It needs the extra `rota[metrics]`.
+"""Serves the metrics and the health of a member over HTTP, from a thread of its own. It needs the extra `metrics`.
 
     /metrics   for Prometheus
     /live      fails if the process should be restarted
@@ -16,6 +16,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.model.figures import upper
 
@@ -109,8 +110,8 @@ def serve(address: str, stats: Stats, kind: MemberKind) -> ThreadingHTTPServer:
     try:
         from prometheus_client import CollectorRegistry  # noqa: PLC0415 - an extra
         from prometheus_client.exposition import choose_encoder  # noqa: PLC0415
-    except ModuleNotFoundError:
-        raise UsageError("ROTA_METRICS needs prometheus-client: run `pip install 'rota[metrics]'`") from None
+    except ModuleNotFoundError as error:
+        raise extras.missing("ROTA_METRICS", "metrics") from error
     registry = CollectorRegistry()
     registry.register(Collector(stats, kind))
 

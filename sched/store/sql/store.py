@@ -10,6 +10,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
+from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown
@@ -81,7 +82,7 @@ class SqlStore(Reading):
         options = self.engine_options(50)
         if self._driver(0).get_driver_name() == "pymysql":  # it would wait for a silent server without end
             options["connect_args"] = {"read_timeout": PATIENCE, "write_timeout": PATIENCE}
-        return self._prepared(sa.create_engine(self._driver(0), **options))
+        return self._prepared(self._create(sa.create_engine, 0, options))
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
         """A new connection, opened at first use. It gives up a transaction after `seconds`."""
@@ -116,7 +117,7 @@ class SqlStore(Reading):
     def engine(self, purpose: str, size: int) -> sa.Engine:
         """A pool of `size` connections for the transactions of handlers."""
         del purpose
-        engine = self._prepared(sa.create_engine(self._driver(0), **self.engine_options(size)))
+        engine = self._prepared(self._create(sa.create_engine, 0, self.engine_options(size)))
         if self._turn is not None:
             note_writers(engine)
         return engine
@@ -124,7 +125,7 @@ class SqlStore(Reading):
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
         """The asyncio twin of `engine`."""
         del purpose
-        engine = create_async_engine(self._driver(1), **self.engine_options(size))
+        engine = self._create(create_async_engine, 1, self.engine_options(size))
         self._prepared(engine.sync_engine)
         return engine
 
@@ -133,6 +134,17 @@ class SqlStore(Reading):
         if "+" in self._url.drivername or self.dialect not in DRIVERS:
             return self._url
         return self._url.set(drivername=f"{self.dialect}+{DRIVERS[self.dialect][which]}")
+
+    def _create(self, create: Callable[..., T], which: int, options: dict[str, Any]) -> T:
+        """Creates an engine. Raises UsageError if its driver is not installed."""
+        try:
+            return create(self._driver(which), **options)
+        except ModuleNotFoundError as error:
+            if error.name in extras.modules("mysql"):
+                raise extras.missing("a store in MariaDB or MySQL", "mysql") from error
+            raise UsageError(
+                f"store URL {self.masked_url}: its driver needs the module {error.name}: install it, or name another driver"
+            ) from error
 
     def engine_options(self, size: int) -> dict[str, Any]:
         if self.dialect == "sqlite":

@@ -1,0 +1,50 @@
+"""Rota's extras: whether one is installed, and the command that installs it.
+
+Rota is not on a package index, so its name there may belong to a stranger. The command therefore names the extra's own packages.
+It leaves Rota as it is, whether Rota came from a clone, a git URL or a wheel.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import sys
+from importlib.metadata import requires
+from importlib.util import find_spec
+from typing import Literal
+
+from rota.sched.base.errors import UsageError
+
+Extra = Literal["metrics", "mysql", "web"]
+
+
+def requirements(extra: Extra) -> list[str]:
+    """The packages of an extra, with the versions that this release accepts, such as `jinja2<4,>=3.1`."""
+    parts = (line.partition(";") for line in requires("rota") or [])
+    return [package.strip() for package, _, marker in parts if re.search(rf"extra == ['\"]{extra}['\"]", marker)]
+
+
+def modules(extra: Extra) -> list[str]:
+    """The modules that the packages of an extra provide."""
+    return [re.split(r"[^\w-]", package)[0].replace("-", "_") for package in requirements(extra)]
+
+
+def installed(extra: Extra) -> bool:
+    """Whether all packages of an extra are there. Imports none of them."""
+    return all(find_spec(module) for module in modules(extra))
+
+
+def missing(feature: str, extra: Extra) -> UsageError:
+    """The error for a feature, such as "the console", whose extra is not installed."""
+    return UsageError(f"{feature} needs Rota's extra {extra!r}: run `{_installer()} {shlex.join(requirements(extra))}`")
+
+
+def _installer() -> str:
+    """The start of a shell command that installs into the environment of this process, even if it is not activated."""
+    python = shlex.quote(sys.executable)
+    if find_spec("pip"):
+        return f"{python} -m pip install"
+    if shutil.which("uv"):  # uv creates environments without pip
+        return f"uv pip install --python {python}"
+    return f"{python} -m ensurepip && {python} -m pip install"
