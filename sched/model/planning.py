@@ -14,6 +14,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import RotaError
 from rota.sched.model.ledger import shifted
 from rota.sched.timing.plan import Advance, advance, due_time
+from rota.sched.timing.policies import BUFFERS
 from rota.sched.timing.recompute import by_current_rules, corrected, zone_mark
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import first_tick
@@ -53,12 +54,16 @@ class Due(NamedTuple):
 
 
 class Fire(NamedTuple):
-    """A tick that becomes a run. The fields after `at` are those of `rota.sched.timing.plan.NewRun`."""
+    """A tick that becomes a run. `at`, `catchup` and `missed` are the fields of `rota.sched.timing.plan.NewRun`.
+
+    waits: the run is held until the earlier runs of its job have ended.
+    """
 
     job_id: str
     at: datetime
     catchup: bool
     missed: int | None
+    waits: bool = False
 
 
 class Move(NamedTuple):
@@ -99,14 +104,14 @@ class TickPlan:
     replaced: list[tuple[str, datetime]] = field(default_factory=list)
     broken: list[tuple[str, str]] = field(default_factory=list)
 
-    def add(self, due: Due, *, live: bool) -> None:
-        """Plans one job. If its schedule cannot be computed, only this job is paused. `live`: it has a run that has not ended."""
+    def add(self, due: Due, *, live: int) -> None:
+        """Plans one job. If its schedule cannot be computed, only this job is paused. `live` counts its runs that have not ended."""
         try:
             self._add(due, live=live)
         except Exception as error:  # noqa: BLE001 - a row may hold anything
             self.broken.append((due.job_id, not_computed(error)))
 
-    def _add(self, due: Due, *, live: bool) -> None:
+    def _add(self, due: Due, *, live: int) -> None:
         cursor = datetime.fromisoformat(due.cursor)
         schedule = Schedule.from_json(json.loads(due.schedule))
         stored, cursor = cursor, by_current_rules(schedule, cursor, due.zone_data, self.now)
@@ -124,12 +129,16 @@ class TickPlan:
             first, last = due.ahead
             if first <= step.next < last:
                 step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
-        self.take(due.job_id, step, schedule)
+        waiting = step.fire[0 if live else 1 :] if schedule.overlap in BUFFERS else ()
+        self.take(due.job_id, step, schedule, waiting)
 
-    def take(self, job_id: str, step: Advance, schedule: Schedule) -> None:
-        """Adds the plan for one job. `schedule` computes its next tick. Adds nothing if that fails."""
+    def take(self, job_id: str, step: Advance, schedule: Schedule, waiting: Sequence[datetime] = ()) -> None:
+        """Adds the plan for one job. `schedule` computes its next tick. Adds nothing if that fails.
+
+        waiting: the ticks that become held runs.
+        """
         mark = None if step.next is None else zone_mark(schedule, step.next)
-        self.fired += [Fire(job_id, *run) for run in step.runs]
+        self.fired += [Fire(job_id, *run, waits=run.at in waiting) for run in step.runs]
         self.skipped += [Skip(job_id, each.first, each.text()) for each in step.skipped]
         if step.next is None or step.due is None:
             self.over.append(job_id)

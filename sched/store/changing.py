@@ -173,7 +173,7 @@ def _place(row: StoredJob) -> Place:
         row.next_run_at,
         max([row.created_at, *edited]),
         paused=row.paused and row.paused_by is not None,
-        live=bool(row.live),
+        live=row.live,
         left=row.runs_left,
         missed=row.missed,
     )

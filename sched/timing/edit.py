@@ -39,7 +39,7 @@ class Place:
     due: datetime
     since: datetime
     paused: bool
-    live: bool
+    live: int
     left: int | None = None
     missed: int | None = 0
 

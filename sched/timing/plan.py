@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.durations import duration_text, rfc3339
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.policies import MISFIRE
+from rota.sched.timing.policies import BUFFERS, MISFIRE
 from rota.sched.timing.ticks import jitter_of, next_tick
 
 if TYPE_CHECKING:
@@ -93,14 +93,14 @@ def advance(  # noqa: PLR0913 - the state of the job
     cursor: datetime,
     now: datetime,
     *,
-    live: bool,
+    live: int,
     left: int | None = None,
     missed: int | None = 0,
 ) -> Advance:
     """Plans what happens to a job whose tick `cursor` is due at `now`.
 
-    live: whether the job has a run that has not ended. Only `overlap="skip"` depends on it: under `wait` and `cancel_other`, no
-        tick is claimed while a run is alive.
+    live: the number of the job's runs that have not ended. Only `overlap="skip"` and the BUFFERS depend on it: under `wait` and
+        `cancel_other`, no tick is claimed while a run is alive.
     left: the number of ticks that may still become runs. None if there is no limit.
     missed: the number of ticks that were skipped since the last run. None if there are too many to count.
 
@@ -136,7 +136,7 @@ def advance_all(  # noqa: PLR0913 - the state of the job
     due: datetime | None,
     now: datetime,
     *,
-    live: bool = False,
+    live: int = 0,
     left: int | None = None,
     missed: int | None = 0,
 ) -> Advance:
@@ -154,7 +154,7 @@ def advance_all(  # noqa: PLR0913 - the state of the job
             job_id,
             plan.next,
             now,
-            live=live or bool(plan.runs),
+            live=live + len(plan.runs),
             left=None if left is None else left - len(plan.runs),
             missed=plan.missed,
         )
@@ -240,7 +240,7 @@ def _left(backlog: Backlog, run: list[datetime], why: str) -> list[Skipped]:
     return [Skipped(each.cursor, each.last(), each.count(), "misfire", why) for each in left if each is not None]
 
 
-def _without_overlap(overlap: Overlap, run: list[datetime], *, live: bool) -> tuple[list[datetime], list[Skipped]]:
+def _without_overlap(overlap: Overlap, run: list[datetime], *, live: int) -> tuple[list[datetime], list[Skipped]]:
     """Applies the overlap policy. Returns the ticks that run, and those that it skips."""
     kept, left, why = run, run[:0], ""
     if overlap == "skip":
@@ -248,6 +248,9 @@ def _without_overlap(overlap: Overlap, run: list[datetime], *, live: bool) -> tu
         kept, left, why = run[:room], run[room:], "a run of this job is alive"
     elif overlap == "cancel_other":
         kept, left, why = run[-1:], run[:-1], "a later tick is due"
+    elif overlap in BUFFERS:
+        room = max(0, 1 + BUFFERS[overlap] - live)
+        kept, left, why = run[:room], run[room:], f"no more than {BUFFERS[overlap]} may wait"
     if not left:
         return kept, []
     return kept, [Skipped(left[0], left[-1], len(left), "overlap", f"overlap={overlap}, and {why}")]

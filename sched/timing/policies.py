@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal
 
+from rota.sched.base import deprecation
+
 if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import datetime
@@ -14,6 +16,11 @@ DstOverlap = Literal["first", "last", "both", "skip"]
 """Decides when a tick runs whose local time occurs twice, because the clock is put back."""
 Overlap = Literal["allow", "skip", "wait", "cancel_other"]
 """Decides about a tick that is due while another run of the same job is still alive."""
+BUFFERS = {"buffer_one": 1, "buffer_all": 1000}
+"""The deprecated overlap policies, each with the number of ticks that may wait as held runs. Later ticks are skipped.
+
+They are no aliases of `wait`, which lets `misfire` decide about the ticks that waited. Here `misfire` decides only after an outage.
+"""
 
 MISFIRE: dict[str, tuple[str, Callable[[Any, int, bool], list[datetime]]]] = {
     "run_latest": ("only the latest", lambda due, _limit, _on_time: due.latest(1)),
@@ -30,6 +37,13 @@ The function takes the due ticks within `catchup_window` (a `Backlog`), the `cat
 `grace`. To add a policy, add it here and to the table in docs/guides/scheduling.md. Error messages, the command line's help, previews and
 message schemas all use this table.
 """
+
+
+def warn_if_buffer(overlap: object) -> None:
+    """Warns if a user asks for a deprecated overlap policy. Stored schedules cause no warning."""
+    if isinstance(overlap, str) and overlap in BUFFERS:
+        misfire = "run_earliest" if BUFFERS[overlap] == 1 else "run_all"
+        deprecation.warn(f"overlap={overlap}", f"use overlap=wait with misfire={misfire}")
 
 
 def misfires() -> str:

@@ -15,7 +15,7 @@ from rota.sched.base.arguments import check_count, check_text, quoted
 from rota.sched.base.durations import instant, rfc3339, seconds, utc, wall_time
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.cron import parse
-from rota.sched.timing.policies import MISFIRE, DstGap, DstOverlap, Overlap, misfires
+from rota.sched.timing.policies import BUFFERS, MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_if_buffer
 from rota.sched.timing.zones import instant_of, zone
 
 _LONGEST = 1_000
@@ -88,7 +88,7 @@ class Schedule:
             raise UsageError(f"misfire is {quoted(self.misfire)}: use one of {misfires()}")
         policies = (("dst_gap", DstGap), ("dst_overlap", DstOverlap), ("overlap", Overlap))
         for name, allowed in policies:
-            if getattr(self, name) not in get_args(allowed):
+            if getattr(self, name) not in (*get_args(allowed), *(BUFFERS if name == "overlap" else ())):
                 raise UsageError(f"{name} is {quoted(getattr(self, name))}: use one of {', '.join(get_args(allowed))}")
 
     def _check_numbers(self) -> None:
@@ -120,6 +120,13 @@ class Schedule:
         if unknown:
             raise UsageError(f"a schedule has no field {min(unknown)!r}: use {', '.join(f.name for f in fields(cls))}")
         return cls(**value)
+
+
+def _requested(value: dict[str, Any]) -> Schedule:
+    """Creates a schedule that a user asks for."""
+    schedule = Schedule.from_json(value)
+    warn_if_buffer(schedule.overlap)
+    return schedule
 
 
 def _plain(value: Any) -> Any:
@@ -208,7 +215,7 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Any) -> Schedule:
     Raises:
         UsageError: the expression or a policy is invalid, or the expression can never fire.
     """
-    return Schedule.from_json({"cron": expression, "tz": tz, **policies})
+    return _requested({"cron": expression, "tz": tz, **policies})
 
 
 def every(interval: float | str | timedelta, **policies: Any) -> Schedule:
@@ -226,7 +233,7 @@ def every(interval: float | str | timedelta, **policies: Any) -> Schedule:
     Raises:
         UsageError: the interval or a policy is invalid.
     """
-    return Schedule.from_json({"every": interval, **policies})
+    return _requested({"every": interval, **policies})
 
 
 def when_from_json(value: dict[str, Any] | None) -> When:
@@ -241,7 +248,7 @@ def when_from_json(value: dict[str, Any] | None) -> When:
     if "after" in value:
         _only(value, {"after"})
         return Once(after=value["after"])
-    return Schedule.from_json(value)
+    return _requested(value)
 
 
 def _only(value: dict[str, Any], allowed: set[str]) -> None:

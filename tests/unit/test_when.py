@@ -110,7 +110,7 @@ def test_a_wall_time_and_a_time_zone_make_an_instant(local, expected):
         (lambda: cron("0 0 31 2 *"), "never fires"),
         (lambda: cron("0 2 * * *", tz="Europe/Nowhere"), "Europe/Nowhere"),
         (lambda: every(5, misfire="sometimes"), "misfire is 'sometimes': use one of"),
-        (lambda: every(5, overlap="buffer_one"), "overlap is 'buffer_one': use one of allow, skip, wait"),
+        (lambda: every(5, overlap="buffer"), "overlap is 'buffer': use one of allow, skip, wait"),
         (lambda: every(5, max_runs=0), "max_runs is 0: give a whole number"),
         (lambda: every(5, max_runs=True), "max_runs is True"),
         (lambda: every(5, max_runs=10**10), "from 1 to 1000000000"),

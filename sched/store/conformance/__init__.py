@@ -17,6 +17,7 @@ without waiting. For readable failures, call `pytest.register_assert_rewrite` wi
 """
 
 from rota.sched.store.conformance.access import *
+from rota.sched.store.conformance.buffers import *
 from rota.sched.store.conformance.changing import *
 from rota.sched.store.conformance.dead import *
 from rota.sched.store.conformance.events import *

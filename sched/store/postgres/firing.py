@@ -60,7 +60,7 @@ where j.held and not j.paused and j.queue = any(%(queues)s::text[]) and j.part =
 limit %(limit)s for update skip locked
 """
 
-ALIVE_JOBS = "select distinct job_id::text from rota.run where job_id = any(%(ids)s::uuid[])"
+ALIVE_JOBS = "select job_id::text, count(*)::int from rota.run where job_id = any(%(ids)s::uuid[]) group by 1"
 
 # Applies the plans for due schedules: moves cursors forward, and turns ticks into runs or rows of history.
 ADVANCE = f"""
@@ -71,11 +71,11 @@ with fired as (
     %(member)s::bigint, queue, handler, tenant, submitter, args, policy, due_at, now(), {expires("due_at")}, catchup, n_missed,
     case when not free then {HELD} end, limits
   from (
-    select y.*, {only_alone("limits")} as free from (
-      select j.*, x.at, x.catchup, x.missed as n_missed, x.n, {gates("j", "j.id", ALONE)} as limits,
+    select y.*, {only_alone("limits")} and not waits as free from (
+      select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.n, {gates("j", "j.id", ALONE)} as limits,
         case when x.at = j.scheduled_for then j.next_run_at else x.at end as due_at
-      from unnest(%(fire_ids)s::uuid[], %(fire_at)s::timestamptz[], %(fire_catchup)s::boolean[], %(fire_missed)s::int[])
-        with ordinality x(id, at, catchup, missed, n)
+      from unnest(%(fire_ids)s::uuid[], %(fire_at)s::timestamptz[], %(fire_catchup)s::boolean[], %(fire_missed)s::int[],
+        %(fire_waits)s::boolean[]) with ordinality x(id, at, catchup, missed, waits, n)
       join rota.job j on {SAME_JOB} offset 0) y) z
   order by n
   on conflict do nothing
@@ -158,10 +158,11 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     if me.any_free:
         rows += yield Query(FREE, params)
     jobs, plan = [Due(*row[3:]) for row in rows], TickPlan(now)
+    live: dict[str, int] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
-        taking_turns = [job_id for (job_id,) in (yield Query(ALIVE_JOBS, {"ids": taking_turns}))]
+        live = dict((yield Query(ALIVE_JOBS, {"ids": taking_turns})))
     for job in jobs:
-        plan.add(job, live=job.job_id in taking_turns)
+        plan.add(job, live=live.get(job.job_id, 0))
     return plan, [((0, row[0]), row[1]) for row in rows if not row[2]] if rows else None
 
 
@@ -182,7 +183,7 @@ def arrays(plan: TickPlan) -> dict[str, list[Any]]:
     """The parameters of ADVANCE, sorted by key so that concurrent claims lock rows in the same order."""
     params: dict[str, list[Any]] = {"over_ids": plan.over, "held_ids": plan.held}
     for names, rows in (
-        ("fire_ids fire_at fire_catchup fire_missed", plan.fired),
+        ("fire_ids fire_at fire_catchup fire_missed fire_waits", plan.fired),
         ("skip_ids skip_at skip_reasons", plan.skipped),
         ("move_ids move_next move_due move_runs move_missed move_zone_data", plan.moved),
         ("broken_ids broken_reasons", plan.broken),

@@ -54,7 +54,7 @@ _DUE_SCHEDULES = _DUE.where(_j.recurring, _j.queue.in_(sa.bindparam("queues", ex
 _READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
 _CLAIMED = sa.delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
-_LIVE = sa.select(_r.job_id).where(_r.ended_at.is_(None), _r.job_id == sa.bindparam("job")).limit(1)
+_LIVE = sa.select(_r.job_id).where(_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id)
 _FREE = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
 """Schedules that can continue, because their runs have ended."""
@@ -187,7 +187,7 @@ class Ledger(Jobs):
         for row in rows:
             ahead = [datetime.fromisoformat(at) for at in json.loads(row.ahead or "[]")]
             job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead)
-            live = takes_turns(row.schedule) and bool((yield Query(_LIVE, {"job": row.id})))
+            live = len((yield Query(_LIVE, {"job": row.id}))) if takes_turns(row.schedule) else 0
             ticks.add(job, live=live)
         runs, cancelled = yield from self.apply(ticks, member)
         dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
@@ -207,10 +207,11 @@ class Ledger(Jobs):
             run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
             run = run._replace(catchup=fire.catchup, missed=fire.missed)
             mine = gates(limits, run, alone=takes_turns(job.schedule))
-            # Its job has no other live run, so only other limits can hold it. A change lets the run pass them later.
-            new.append(
-                run._replace(limits=mine) if mine is None or member is None or only_alone(mine) else run.held(mine)
-            )
+            # Unless it waits, its job has no other live run, so only other limits can hold it. A change lets it pass them later.
+            if mine is None or member is None or (only_alone(mine) and not fire.waits):
+                new.append(run._replace(limits=mine))
+            else:
+                new.append(run.held(mine))
         yield from self.add(
             [never_ran(jobs[skip.job_id], "skipped", skip.reason, now, rfc3339(skip.at)) for skip in ticks.skipped]
         )
