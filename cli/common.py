@@ -11,13 +11,14 @@ from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import wraps
+from functools import cache, wraps
 from inspect import Parameter, Signature, signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, get_args
 
 import typer
 from rota.cli import output
+from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST, check_storable, quoted
 from rota.sched.base.durations import instant, seconds
 from rota.sched.base.errors import RotaError, UsageError
@@ -129,6 +130,7 @@ def command(
         def run(*, json: bool, **values: Any) -> None:
             context = copy_context()  # so that another command in this process does not inherit --json
             context.run(output.scripted.set, json)
+            context.run(deprecation.outlet.set, cache(output.complain))
             context.run(function, **values)
 
         run.__signature__ = Signature(parameters)  # type: ignore[attr-defined]

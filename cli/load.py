@@ -18,18 +18,24 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 
-def show_load(rows: Iterable[Row], jitter: float) -> None:
-    """Prints the load of the next 24 hours. `jitter` is the jitter to try for all schedules, in seconds."""
+def show_load(rows: Iterable[Row], jitter: float, *, cut: bool = False) -> None:
+    """Prints the load of the next 24 hours.
+
+    jitter: the jitter to try for all schedules, in seconds.
+    cut: whether there are more schedules than `rows`.
+    """
     value, broken = forecast(rows, jitter)
     for line in broken:
         output.complain(line)
     about = "about " if value["sampled"] else ""
     output.report(
-        value,
+        {**value, "cut": cut},
         f"{count_text(value['schedules'], 'schedule')}, {about}{count_text(value['fires'], 'fire')} "
         f"in the 24 hours from {value['from']}; "
         f"the busiest minute has {value['peak']}, or {value['peak_with_jitter']} with a jitter of {jitter:g} s",
     )
+    if cut:
+        output.say("there are more schedules: give a higher --limit, or leave it out")
     output.table(["FROM (UTC)", "FIRES", "BUSIEST MINUTE", ""], _hours(value), "no fires")
     cells = [[*list(spike.values())[:3], causes(spike)] for spike in value["spikes"]]
     output.table(["SPIKE (UTC)", "FIRES", "WITH JITTER", "MAIN CAUSES"], cells, "no spikes")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from rota.cli import common, logs, output
 from rota.cli.common import BROKER, STORE, command, flag, text
+from rota.sched.base import deprecation
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -57,6 +58,7 @@ def migrate(store: str | None, *, sql: bool) -> None:
             "Time after which a run that has not started may have lost its message. Default: 120s.", "D"
         ),
         "history_keep": text("Time to keep ended runs after the end of their day (UTC). Default: 14d.", "D"),
+        "history_days": text("Deprecated: use --history-keep.", "N"),
     },
 )
 def scheduler(**options: Any) -> None:
@@ -64,8 +66,7 @@ def scheduler(**options: Any) -> None:
 
     It runs until SIGTERM or SIGINT, then finishes its work. It logs to stderr, with --json as JSON lines.
     """
-    settings = common.settings("store", "broker", **options)
-    _prepare(settings.log_level, as_json=output.scripted.get())
+    settings = _start("store", "broker", **options)
     from rota.sched.scheduler.service import run_scheduler  # noqa: PLC0415
 
     raise typer.Exit(run_scheduler(settings))
@@ -96,11 +97,10 @@ def worker(
     It runs until SIGTERM or SIGINT, then finishes its runs. It logs to stderr, with --json as JSON lines.
     """
     queues = tuple(queue or ()) or None
-    settings = common.settings("store", "broker", "app", app=app, queues=queues, **options)
+    settings = _start("store", "broker", "app", app=app, queues=queues, **options)
     from rota.workers.family import run_children  # noqa: PLC0415
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
-    prepare()
     _load(settings)
     if settings.processes > 1:
         raise typer.Exit(run_children(settings, partial(work, prepare)))
@@ -115,12 +115,24 @@ def work(prepare: Callable[[], None], settings: Settings) -> int:
     return run_worker(settings, _load(settings), prepare)
 
 
+def _start(*needed: str, **options: Any) -> Settings:
+    """Reads the settings of a member and prepares its process. Warnings about the settings wait until logging is set up."""
+    warnings: list[str] = []
+    deprecation.outlet.set(warnings.append)
+    settings = common.settings(*needed, **options)
+    _prepare(settings.log_level, as_json=output.scripted.get())
+    for warning in warnings:
+        deprecation.log_once(warning)
+    return settings
+
+
 def _prepare(log_level: str, *, as_json: bool) -> None:
     """Prepares a process of a member: hides its environment and sets up logging."""
     from rota.sched.member.lifecycle import hide_environment  # noqa: PLC0415
 
     hide_environment()
     logs.configure(log_level, as_json=as_json)
+    deprecation.outlet.set(deprecation.log_once)
 
 
 def _load(settings: Settings) -> Any:

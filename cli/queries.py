@@ -9,6 +9,7 @@ import typer
 from rota.cli import common, output, rows
 from rota.cli.common import BROKER, DEATHS, FILTER, LIST, PERIOD, STORE, command, flag, text
 from rota.cli.jobs import DEFINITION, given
+from rota.sched.base import deprecation
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.model.states import OUTCOMES, STATES
@@ -64,6 +65,9 @@ def runs(*, history: bool, **which: Any) -> None:
 
     An outcome as --state, such as `succeeded`, also lists ended runs.
     """
+    if which["state"] == "buffered":
+        deprecation.warn("--state buffered", "use --state held")
+        which["state"] = "held"
     _check_state(which["state"], STATES + OUTCOMES)
     _list("history" if history or which["state"] in OUTCOMES else "run", **which)
 
@@ -130,10 +134,16 @@ def status(store: str | None) -> None:
         output.draw(*map(output.shown_line, picture(view, width=output.width())))
 
 
-@command("rota top", "rota top --interval 5s", "rota top --json", options=STORE)
+@command(
+    "rota top",
+    "rota top --interval 5s",
+    "rota top --json",
+    options={**STORE, "broker": text("A broker to name in the title. The command reads only the store.", "URL")},
+)
 def top(
     interval: Annotated[str, typer.Option(metavar="D", help="Time between two updates, at least 0.1s.")] = "1s",
     store: str | None = None,
+    broker: str | None = None,
 ) -> None:
     """Show the live status, schedules, runs, dead runs and queues.
 
@@ -143,7 +153,10 @@ def top(
 
     pause = max(0.1, seconds(interval, "--interval"))
     url = common.settings("store", store=store).store
-    (follow if output.scripted.get() else run_top)(url, pause)
+    if output.scripted.get():
+        follow(url, pause)
+    else:
+        run_top(url, pause, broker)
 
 
 @command(
@@ -211,9 +224,14 @@ def preview(
         show_schedule(count, cron=expr, **{name: value for name, value in given(how).items() if value is not None})
 
 
-@command("rota load", "rota load --queue mail --jitter 10m --json", options=FILTER)
+@command(
+    "rota load",
+    "rota load --queue mail --jitter 10m --json",
+    options={**FILTER, "limit": common.count("The most schedules to read, the next due first. Default: all.")},
+)
 def load(
     store: str | None,
+    limit: int | None,
     jitter: Annotated[
         str, typer.Option(metavar="D", help="Also show the load if all schedules had this jitter.")
     ] = "5m",
@@ -227,8 +245,8 @@ def load(
 
     spread = seconds(jitter, "--jitter")
     with common.client(store) as client:
-        found = client.run(client.store.find("schedule", Filter(**which, limit=None)))
-    show_load(found.rows, spread)
+        found = client.run(client.store.find("schedule", Filter(**which, limit=limit and limit + 1)))
+    show_load(found.rows[:limit], spread, cut=limit is not None and len(found.rows) > limit)
 
 
 @command(

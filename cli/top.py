@@ -18,6 +18,7 @@ from rich.text import Text
 from rota.cli import output
 from rota.cli.panes import Top
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
+from rota.sched.base.masks import mask
 from rota.sched.client.client import Client
 
 if TYPE_CHECKING:
@@ -76,18 +77,19 @@ class Feed:
         return [*head, *body][:height]
 
 
-def run_top(store_url: str, interval: float) -> None:
+def run_top(store_url: str, interval: float, broker: str | None = None) -> None:
     """Shows the status until the user presses q or Ctrl-C. Raises UsageError without a terminal."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise UsageError("rota top needs a terminal: use `rota top --json` in scripts")
     client = Client.open(store_url)
     top = Top(client.run, client.store, store_url)
     feed = Feed(top, interval)
+    title = f"{client.store.masked_url}   {mask(broker)}" if broker else client.store.masked_url
     console = Console(highlight=False, markup=False, emoji=False)
     threading.Thread(target=feed.run, name="status", daemon=True).start()
     with suppress(KeyboardInterrupt), _keys() as keys, Live(console=console, screen=True, auto_refresh=False) as live:
         while True:
-            live.update(screen(feed.lines(client.store.masked_url, *console.size)), refresh=True)
+            live.update(screen(feed.lines(title, *console.size)), refresh=True)
             pressed = keys(0.2)
             if not all(map(top.press, pressed)):
                 break

@@ -22,11 +22,11 @@ import typer.main
 from rota.cli.common import EXIT_CODES, app
 from rota.sched.base.durations import duration_text
 from rota.sched.client.dead import Which
-from rota.sched.handlers.app import Handler, HandlerOptions
+from rota.sched.handlers.app import Handler, HandlerOptions, ScheduleOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.dead import DeadResult
 from rota.sched.model.edits import Cancelled, Edited, Held, Triggered
-from rota.sched.model.request import Options
+from rota.sched.model.request import KeywordOptions, Options
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.views import JobView
 from rota.sched.timing.schedule import Schedule
@@ -176,7 +176,7 @@ SECTIONS: dict[str, tuple[Any, ...]] = {
 }
 BARE = (Handler, rota.Context, rota.Client, rota.AsyncClient)
 """Classes whose constructor users do not call."""
-OPTIONS = {each.__name__: each for each in (HandlerOptions, Options, Which)}
+OPTIONS = {each.__name__: each for each in (HandlerOptions, KeywordOptions, Options, ScheduleOptions, Which)}
 """Keyword arguments that several functions share."""
 INTERNAL = {"run", "invoke", "options", "delay", "filter", "over", "numbers", "to_json", "from_json"}
 """Methods that users do not need."""
@@ -202,7 +202,7 @@ def source(thing: Any) -> Any:
 def code(node: Any) -> str:
     """An expression as it stands in the source, without the wrappers that only type checkers need."""
     text = ast.unparse(node).replace("'", '"').replace("PATIENCE", str(PATIENCE)) if node else ""
-    return re.sub(r"(?:Plan|Unpack)\[(.+)\]", r"\1", text)
+    return re.sub(r"(?:Plan|Unpack)\[(.+)\]", r"\1", text.replace("_NOT_GIVEN", "None"))
 
 
 def fields(node: Any) -> list[Field]:

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import os
 import socket
 import threading
@@ -74,6 +75,22 @@ def _request(plan: Callable[Concatenate[Any, P], Plan[T]]) -> _Request[P, T]:
         return client._do(plan(client, *args, **kwargs))  # noqa: SLF001 - this is part of both classes
 
     return cast("_Request[P, T]", run)
+
+
+def _with_coroutines(cls: type[T]) -> type[T]:
+    """Gives a class each request as a coroutine function, by which mocks and frameworks know that they have to await it."""
+
+    def coroutine(request: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(request)
+        async def run(client: Any, /, *args: Any, **kwargs: Any) -> Any:
+            return await request(client, *args, **kwargs)
+
+        return run
+
+    for name, request in vars(Requests).items():
+        if not name.startswith("_") and inspect.isgeneratorfunction(inspect.unwrap(request)):
+            setattr(cls, name, coroutine(request))
+    return cls
 
 
 class Requests:
@@ -472,6 +489,7 @@ class Client(Requests):
             self._connect()
 
 
+@_with_coroutines
 class AsyncClient(Requests):
     """The asyncio version of `Client`. It has the same methods, which have to be awaited.
 

@@ -9,7 +9,7 @@ import importlib
 import inspect
 import sys
 import traceback
-from functools import partial, update_wrapper
+from functools import partial, update_wrapper, wraps
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -43,15 +43,17 @@ from rota.sched.handlers.signature import (
 from rota.sched.model.job import Call
 from rota.sched.model.limits import Limit
 from rota.sched.model.policy import Retry, given, positive
-from rota.sched.model.request import Options, Submission, new_job
+from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.schedule import Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
+    from collections.abc import AsyncIterator, Callable, Iterator, Mapping
     from datetime import timedelta
     from types import ModuleType
 
     from rota.sched.handlers.context import Context
+    from rota.sched.model.job import OnConflict
+    from rota.sched.model.policy import Duration
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -228,6 +230,47 @@ class _Decorator(Protocol):
     def __call__(self, function: Callable[P, R], /) -> Handler[P, R]: ...
 
 
+class ScheduleOptions(TypedDict, total=False):
+    """The options of `App.schedule`, which documents them."""
+
+    key: str | None
+    queue: str | None
+    tenant: str | None
+    retry: Retry | Mapping[str, Any] | None
+    timeout: Duration | None
+    expires: Duration | None
+    on_conflict: OnConflict | None
+
+
+class NamedSchedule(Submission):
+    """A schedule that an app declares. Its `name` is not one of its `options`."""
+
+    name: str = ""  # type: ignore[assignment]
+
+    def __init__(self, call: Call, when: Schedule, name: str, **options: Any) -> None:
+        super().__init__(call, when, **options)
+        self.name = name
+
+    @property
+    def expect(self) -> float | None:  # type: ignore[override]
+        """The longest time without a successful run, in seconds."""
+        return positive(self.options.get("expect"), "expect")
+
+
+def _own_name(schedule: Callable[P, None]) -> Callable[P, None]:
+    """Lets `App.schedule` take the options of a submit, which can have `name=None` in addition to the schedule's own name."""
+
+    @wraps(schedule)
+    def declare(*args: P.args, **kwargs: P.kwargs) -> None:
+        second_name = kwargs.pop("name", None) if len(args) > 1 else None
+        if second_name or kwargs.get("key"):
+            name = args[1] if len(args) > 1 else kwargs.get("name")
+            raise UsageError(f"schedule {name!r}: leave out name and key, because its own name identifies it")
+        schedule(*args, **kwargs)
+
+    return declare
+
+
 class App:
     """A set of handlers. A worker serves one app: `rota worker billing:app`.
 
@@ -243,7 +286,7 @@ class App:
     def __init__(self, name: str) -> None:
         self.name = check_name(name, "app name")
         self.handlers: dict[str, Handler[..., Any]] = {}
-        self.schedules: dict[str, Submission] = {}
+        self.schedules: dict[str, NamedSchedule] = {}
         self.run_hooks: list[Hook] = []
         self.worker_hooks: list[Hook] = []
 
@@ -340,7 +383,10 @@ class App:
                 f"hook {hook} is async and cannot run around handler {handler}, which is not: write the hook with `def`"
             )
 
-    def schedule(self, name: str, call: Call, when: Schedule, /, **options: Unpack[Options]) -> None:
+    @_own_name
+    def schedule(
+        self, name: str, call: Call, when: Schedule, expect: Duration | None = None, **options: Unpack[ScheduleOptions]
+    ) -> None:
         """Declares a schedule. `rota apply` stores it, and `rota dev` does so whenever your code changes.
 
             app.schedule("nightly-refresh", refresh.call(), cron("0 2 * * *", tz="Europe/Paris"), expect="26h")
@@ -349,7 +395,8 @@ class App:
             name: the name of the schedule, which is unique among all apps.
             call: the handler and its arguments, from `handler.call(...)`.
             when: the schedule, from `cron` or `every`.
-            options: `queue`, `tenant`, `retry`, `timeout`, `expires` and `expect`, as for `Client.submit`.
+            expect: the longest time that the schedule may be without a successful run, such as "26h".
+            options: `queue`, `tenant`, `retry`, `timeout` and `expires`, as for `Client.submit`.
 
         Raises:
             UsageError: the app already has a schedule of this name, or an argument is invalid.
@@ -358,11 +405,9 @@ class App:
             raise UsageError(f"schedule {name!r}: when is {quoted(when)}: give cron(...) or every(...)")
         if name in self.schedules:
             raise UsageError(f"app {self.name} already has a schedule {name!r}: give this one another name")
-        if options.get("name") or options.get("key"):
-            raise UsageError(f"schedule {name!r}: leave out name and key, because its own name identifies it")
-        named: Any = {**options, "name": name}
-        new_job(call, when, **named)  # checks everything
-        self.schedules[name] = Submission(call, when, **options)
+        every_option: Any = options if expect is None else {**options, "expect": expect}
+        new_job(call, when, name=name, **every_option)  # checks everything
+        self.schedules[name] = NamedSchedule(call, when, name, **every_option)
 
 
 def _check_limit(limit: object, handler: str, signature: inspect.Signature) -> None:

@@ -14,11 +14,14 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from pydantic import TypeAdapter, ValidationError
 from pydantic.errors import PydanticUndefinedAnnotation, PydanticUserError
 from pydantic.json_schema import GenerateJsonSchema
+from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import as_json, fault, linked
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from pydantic.json_schema import JsonSchemaValue
 
 _NO_JSON = "which JSON cannot express: pass an id, and load the object in the handler"
@@ -28,11 +31,12 @@ class Conversion:
     """Converts the arguments of one handler that have other types than JSON.
 
     hints: the annotations of these arguments, by name.
+    optional: the arguments that have a default. If JSON cannot express the annotation of one, it is not converted.
     schemas: their JSON Schemas, by name.
     definitions: the schemas to which these refer, for `$defs`.
     """
 
-    def __init__(self, hints: Mapping[str, Any], handler: str) -> None:
+    def __init__(self, hints: Mapping[str, Any], handler: str, optional: Collection[str] = ()) -> None:
         self._handler = handler
         self._adapters: dict[str, TypeAdapter[Any]] = {}
         self.schemas: dict[str, dict[str, Any]] = {}
@@ -43,9 +47,13 @@ class Conversion:
                 # Each argument has its own definitions, because two of them can have different classes of the same name.
                 schema = adapter.json_schema(schema_generator=_Schema, ref_template=f"#/$defs/{name}.{{model}}")
             except (UsageError, PydanticUserError, PydanticUndefinedAnnotation) as error:
-                raise UsageError(
-                    f"handler {handler}: parameter {name!r} is annotated with {_name(hint)}, {_why(error)}"
-                ) from error
+                where = f"handler {handler}: parameter {name!r}"
+                fault_text = f"is annotated with {_name(hint)}, {_why(error)}"
+                if name not in optional:
+                    raise UsageError(f"{where} {fault_text}") from error
+                deprecation.warn(where, f"it {fault_text}")
+                self._adapters.pop(name, None)
+                schema = {}
             for key, definition in schema.pop("$defs", {}).items():
                 self.definitions[f"{name}.{key}"] = _bare(definition)
             self.schemas[name] = _bare(schema)

@@ -145,7 +145,8 @@ def check_plain(
 def conversion(function: Callable[..., Any], signature: inspect.Signature, name: str) -> Conversion | None:
     """Returns the conversion of the arguments whose annotations are not plain JSON. None if there are none.
 
-    Extra arguments (`**more`) are always plain JSON. Raises UsageError for an annotation that JSON cannot express.
+    Extra arguments (`**more`) are always plain JSON. Raises UsageError for an annotation that JSON cannot express, unless
+    the parameter has a default.
     """
     hints = {p.name: _hint(function, p) for p in signature.parameters.values() if p.kind is not p.VAR_KEYWORD}
     hints = {name: hint for name, hint in hints.items() if _of(hint) is None}
@@ -153,7 +154,7 @@ def conversion(function: Callable[..., Any], signature: inspect.Signature, name:
         return None
     from rota.sched.handlers.conversion import Conversion  # noqa: PLC0415 - imports pydantic, which takes 50 ms
 
-    return Conversion(hints, name)
+    return Conversion(hints, name, [p.name for p in signature.parameters.values() if p.default is not p.empty])
 
 
 def args_schema(

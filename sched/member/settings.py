@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, field, fields
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
+from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import UsageError
@@ -141,7 +142,10 @@ class Settings:
         `overrides` that are not None win. Raises UsageError for invalid values.
         """
         found = {f.name: environ[_variable(f.name)] for f in fields(cls) if environ.get(_variable(f.name))}
-        return cls(**{**found, **{k: v for k, v in overrides.items() if v is not None}})
+        given = {name: value for name, value in overrides.items() if value is not None}
+        if days := environ.get("ROTA_HISTORY_DAYS"):
+            found["history_days"] = days
+        return cls(**_with_history_keep(found, given))
 
     def need(self, *names: str) -> Settings:
         """Returns these settings. Raises UsageError unless all settings in `names` have a value."""
@@ -170,6 +174,19 @@ _EXAMPLES = {
     "broker": "amqp://rota:secret@127.0.0.1:5672/",
     "app": "billing:app",
 }
+
+
+def _with_history_keep(found: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Merges variables and options, and turns `history_days` into `history_keep`. Options win, and then the new name does."""
+    if "history_days" in found:
+        deprecation.warn("ROTA_HISTORY_DAYS", "use ROTA_HISTORY_KEEP, such as 30d")
+    if "history_days" in given:
+        deprecation.warn("--history-days", "use --history-keep, such as 30d")
+    values = {**found, **given}
+    days = values.pop("history_days", None)
+    if days is not None and "history_keep" not in (given if "history_days" in given else values):
+        values["history_keep"] = f"{_number('history_days', days, 1, 36_500)}d"
+    return values
 
 
 def _names(value: str | tuple[str, ...]) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
 
 if TYPE_CHECKING:
@@ -103,3 +104,40 @@ class DeadResult:
 
     def __len__(self) -> int:
         return len(self.runs)
+
+    # Deprecated fields. The last four are those of a batch, which `progress` receives.
+
+    @property
+    def refused(self) -> dict[RunKey, str]:
+        deprecation.warn("DeadResult.refused", "use left")
+        return {key: why for key, why in self.left.items() if why not in {SPARED, ELSEWHERE}}
+
+    @property
+    def spared(self) -> list[RunKey]:
+        return self._left_for("spared", {SPARED})
+
+    @property
+    def elsewhere(self) -> list[RunKey]:
+        return self._left_for("elsewhere", {ELSEWHERE})
+
+    @property
+    def alive(self) -> list[RunKey]:
+        return self._left_for("alive", {ALIVE})
+
+    @property
+    def unfit(self) -> list[RunKey]:
+        return self._left_for("unfit", self.misfits)
+
+    @property
+    def taken(self) -> list[RunKey]:
+        deprecation.warn("DeadResult.taken", "use runs")
+        return self.runs
+
+    @property
+    def looked(self) -> int:
+        deprecation.warn("DeadResult.looked", "use read")
+        return self.read
+
+    def _left_for(self, old: str, reasons: set[str]) -> list[RunKey]:
+        deprecation.warn(f"DeadResult.{old}", "use left")
+        return [key for key, why in self.left.items() if why in reasons]

@@ -10,8 +10,8 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypedDict, Unpack, get_args
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, get_args
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import duration_text
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
     from rota.sched.model.policy import Duration, Policy, Retry
     from rota.sched.timing.schedule import When
+
+T = TypeVar("T")
 
 JSON_LIMIT = 64 * 1024
 """The size limit of arguments, results and checkpoints, in bytes of JSON (UTF-8)."""
@@ -52,21 +54,76 @@ class Options(TypedDict, total=False):
     on_conflict: OnConflict | None
 
 
+class KeywordOptions(TypedDict, total=False):
+    """The options that `Submission` does not take by position."""
+
+    expect: Duration | None
+    on_conflict: OnConflict | None
+
+
+_NOT_GIVEN: Any = object()
+
+
+class _Option(Generic[T]):
+    """An attribute of a submission whose value is in its `options`. None if it is not there."""
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, item: Submission | None, owner: type) -> T | None:
+        return None if item is None else item.options.get(self._name)  # type: ignore[return-value]
+
+    def __set__(self, item: Submission, value: T | None) -> None:
+        changed: Any = {**item.options, self._name: value}  # a new one, because `copy.copy` shares the old one
+        item.options = changed
+
+
+@dataclass(init=False)
 class Submission:
     """A job with options for `Client.submit_many`. It takes the same arguments as `Client.submit`, except `connection`.
 
         client.submit_many([Submission(send_invoice.call(invoice_id=n), key=f"batch-{n}") for n in range(1000)])
 
+    Each argument is also an attribute, and `options` has the given options by name. `dataclasses.replace` returns a changed copy.
+
     Args:
         call: the handler and its arguments, from `handler.call(...)`.
         when: the time or schedule. Default: now.
-        options: `key`, `on_conflict`, `name`, `queue`, `tenant`, `retry`, `timeout`, `expires` and `expect`.
+        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict: as for `Client.submit`.
     """
 
-    def __init__(self, call: Call, when: When = Once(), **options: Unpack[Options]) -> None:  # noqa: B008 - immutable
+    call: Call
+    when: When
+    key: _Option[str] = _Option()
+    name: _Option[str] = _Option()
+    queue: _Option[str] = _Option()
+    tenant: _Option[str] = _Option()
+    retry: _Option[Retry | Mapping[str, Any]] = _Option()
+    timeout: _Option[Duration] = _Option()
+    expires: _Option[Duration] = _Option()
+    expect: _Option[Duration] = _Option()
+    on_conflict: _Option[OnConflict] = _Option()
+
+    __hash__ = object.__hash__  # two equal submissions are two jobs, so a set has to keep both
+
+    def __init__(  # noqa: PLR0913, PLR0917 - the fields of the request
+        self,
+        call: Call,
+        when: When = Once(),  # noqa: B008 - immutable
+        key: str | None = _NOT_GIVEN,
+        name: str | None = _NOT_GIVEN,
+        queue: str | None = _NOT_GIVEN,
+        tenant: str | None = _NOT_GIVEN,
+        retry: Retry | Mapping[str, Any] | None = _NOT_GIVEN,
+        timeout: Duration | None = _NOT_GIVEN,
+        expires: Duration | None = _NOT_GIVEN,
+        **options: Unpack[KeywordOptions],
+    ) -> None:
         self.call = call
         self.when = when
-        self.options = options
+        values = zip(Options.__annotations__, (key, name, queue, tenant, retry, timeout, expires), strict=False)
+        given: Any = {option: value for option, value in values if value is not _NOT_GIVEN} | options
+        self.options: Options = given
 
 
 Submittable = Call | tuple[Call, "When"] | Submission

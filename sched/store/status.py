@@ -116,9 +116,10 @@ class StatusView:
     history: Row = field(default_factory=dict)
 
     def to_json(self) -> Row:
-        """The keys are the fields and `why`, which explains each code in `degraded`."""
+        """The keys are the fields and `why`, which explains each code in `degraded`. `runs` also has the deprecated `buffered`."""
         why = {word: "; ".join(DEGRADED.get(word, ())) for word in self.degraded}
-        return {**{f.name: getattr(self, f.name) for f in fields(self)}, "why": why}
+        runs = {**self.runs, "buffered": self.runs.get("held", 0)}
+        return {**{f.name: getattr(self, f.name) for f in fields(self)}, "runs": runs, "why": why}
 
 
 def member_state(stored: str, beat_s: float, lease_s: float) -> str:

@@ -134,8 +134,8 @@ class Check:
             object.__setattr__(self, "remedy", "")
 
     def to_json(self) -> Row:
-        """The keys are name, state, text, remedy and figures."""
-        return asdict(self)
+        """The keys are name, state, text, remedy and figures. `told` is the deprecated name of `text`."""
+        return {**asdict(self), "told": self.text}
 
 
 @dataclass(frozen=True, slots=True)
