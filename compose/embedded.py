@@ -1,4 +1,4 @@
-"""Run jobs with `rota dev` for half a minute, while its process is killed and frozen. `make demo STACK=embedded` runs this script.
+"""Run jobs with `rota dev` for half a minute, while its process is killed and frozen. `make demo` runs this script.
 
 It needs no servers: the jobs are in an SQLite file, and the messages are in the process. At the end, each acknowledged job must have
 had exactly one effect. The last line of output is one JSON object. The exit status is 1 if a job was lost or had its effect twice.
@@ -30,6 +30,7 @@ from embedded_app import TABLE, effect
 from progress import Progress
 from rota import Client, after, every
 from rota.sched.base.errors import Unreachable
+from servers import signals
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -77,22 +78,35 @@ class Embedded:
     def freeze(self) -> None:
         """Stop the process for longer or shorter than its lease."""
         self.process.send_signal(signal.SIGSTOP)
-        time.sleep(self.random.uniform(1, 8))
-        self.process.send_signal(signal.SIGCONT)
+        try:
+            self._watch(self.random.uniform(1, 8))
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
-    def run(self, seconds: float) -> dict[str, Any]:
-        """Submit jobs and cause faults, wait for the jobs to end, and return the figures."""
-        while not self.value("select count(*) from rota_member"):
+    def _watch(self, seconds: float) -> None:
+        """Let time pass, and keep the status up to date."""
+        end = time.monotonic() + seconds
+        while (left := end - time.monotonic()) > 0:
+            self.progress.show(self._status)
+            time.sleep(min(left, 0.5))
+
+    def _wait_for_start(self) -> None:
+        """Wait until the current process is a member. From then on, it stops cleanly on SIGTERM."""
+        while not self.value(f"select count(*) from rota_member where pid = {self.process.pid}"):
             if self.process.poll() is not None:
                 raise SystemExit(f"`rota dev` has ended: {(self.folder / 'dev.log').read_text()[-2000:]}")
             time.sleep(0.05)
+
+    def run(self, seconds: float) -> dict[str, Any]:
+        """Submit jobs and cause faults, wait for the jobs to end, and return the figures."""
+        self._wait_for_start()
         self.progress.restart()
         with closing(sqlite3.connect(f"{self.folder}/.rota/dev.db", timeout=60)) as connection:
             connection.execute(TABLE)
-        end, load = time.monotonic() + seconds, threading.Thread(target=self._submit, args=[seconds])
+        end, load = time.monotonic() + seconds, threading.Thread(target=self._submit, args=[seconds], daemon=True)
         load.start()
         while time.monotonic() < end:
-            time.sleep(self.random.uniform(1, 5))
+            self._watch(self.random.uniform(1, 5))
             name = self.random.choice([*self.faults])
             self.faults[name]()
             self.counted[name] += 1
@@ -103,6 +117,7 @@ class Embedded:
             self.progress.show(self._status)
             self.assist()
             time.sleep(0.5)
+        self._wait_for_start()  # the last fault may have been a kill, after the last job
         return self._figures()
 
     def assist(self) -> None:
@@ -184,9 +199,13 @@ def main(kind: type[Embedded] = Embedded, seconds: float = 30.0) -> int:
         progress.log(f"starting `rota dev` with an SQLite file, seed {options.seed}")
         embedded = kind(Path(folder), options.seed, progress)
         try:
-            figures = embedded.run(options.seconds)
+            with signals.raised():
+                figures = embedded.run(options.seconds)
             if figures["lost"]:
                 embedded.explain()
+        except signals.Interrupted as interrupted:
+            embedded.process.kill()
+            return interrupted.status
         finally:
             code = embedded.close()
         if code or figures["lost"]:

@@ -36,7 +36,7 @@ def ensure(root: Path) -> None:
 def ensure_demo(root: Path) -> Path:
     """Return an environment in which the demo can run. Raises `Missing`.
 
-    That is `.venv` if it is up to date. Otherwise it is `.rota/demo-venv`, with only Rota and what Rota needs to run.
+    The demo uses `.venv` if that is up to date. Otherwise it gets `.rota/demo-venv`, with only Rota and what Rota needs to run.
     """
     root, wanted = Path(root).absolute(), _wanted(root)
     folder = root / ".rota" / "demo-venv"
