@@ -18,7 +18,16 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused, Unreachable
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing, Publish
-from rota.sched.broker.topology import COMMAND_QUEUE, COMMANDS, DEAD, PARKED, SUBMIT, WORK_PREFIX, delayed_queue
+from rota.sched.broker.topology import (
+    COMMAND_QUEUE,
+    COMMANDS,
+    DEAD,
+    OLD_COMMAND_QUEUE,
+    PARKED,
+    SUBMIT,
+    WORK_PREFIX,
+    delayed_queue,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping
@@ -129,7 +138,8 @@ def traced(exchange: str, routing_key: str, headers: Mapping[str, Any] | None) -
         return _died_in(headers), f"RabbitMQ removed it from {died.get('queue')}: {died.get('reason')}"
     ours = (headers or {}) if exchange == PARKED else {}
     reason = _text(ours.get(ERROR_HEADER)) or "no reason is recorded: see the schedulers' logs"
-    return _text(ours.get(QUEUE_HEADER)) or "", reason
+    origin = _text(ours.get(QUEUE_HEADER)) or ""
+    return COMMAND_QUEUE if origin == OLD_COMMAND_QUEUE else origin, reason
 
 
 @dataclass(frozen=True, slots=True)

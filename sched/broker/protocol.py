@@ -12,7 +12,7 @@ Messages may arrive twice and in any order. If a message is lost all the same, a
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -61,6 +61,14 @@ class Link(Protocol):
 
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
         """Returns the depths of several queues."""
+
+
+@runtime_checkable
+class Knocking(Protocol):
+    """An optional part of a link, for a broker in which earlier versions of Rota may have left a queue."""
+
+    async def knock(self, queue: str) -> bool:
+        """Returns whether a queue exists. May leave a message of the type PROBE in it."""
 
 
 class Publisher(Link, Protocol):

@@ -43,6 +43,8 @@ CONTROL = "rota.control"
 
 COMMAND_QUEUE = "rota.commands"
 """The queue in which commands wait for a scheduler."""
+OLD_COMMAND_QUEUE = "rota.submit"
+"""The queue in which commands waited before version 0.1.0. Schedulers empty and delete it (`sched/gateway/old_queue.py`)."""
 COMMANDS = ("job.submit", "job.cancel", "job.redrive", "job.update", "job.pause", "job.resume", "job.trigger")
 """The routing keys of commands."""
 
@@ -81,12 +83,16 @@ class Queue:
 
 @dataclass(frozen=True, slots=True)
 class Binding:
-    """A binding from exchange `source` to the queue `target`, or with `to_exchange` to another exchange."""
+    """A binding from exchange `source` to the queue `target`, or with `to_exchange` to another exchange.
+
+    replaces: a queue that loses the same binding as soon as this one exists.
+    """
 
     source: str
     target: str
     key: str = ""
     to_exchange: bool = False
+    replaces: str = ""
 
 
 Topology = tuple[Exchange | Queue | Binding, ...]
@@ -170,7 +176,7 @@ def entrance() -> Topology:
     It is declared last. Until then, RabbitMQ rejects a publish. If the exchange existed without its bindings, RabbitMQ would park
     the command, and the sender would never get an answer.
     """
-    bindings = [Binding(SUBMIT, COMMAND_QUEUE, command) for command in COMMANDS]
+    bindings = [Binding(SUBMIT, COMMAND_QUEUE, command, replaces=OLD_COMMAND_QUEUE) for command in COMMANDS]
     return (Exchange(SUBMIT, "direct", {"alternate-exchange": PARKED}), *bindings)
 
 

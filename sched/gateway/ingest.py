@@ -15,6 +15,7 @@ import traceback
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base import deprecation
 from rota.sched.base.errors import Refused, RotaError, Unreachable
 from rota.sched.broker.topology import COMMAND_QUEUE
 from rota.sched.gateway import commands
@@ -35,9 +36,14 @@ class Ingest(Inbox):
     """Consumes commands in a scheduler process."""
 
     queue = COMMAND_QUEUE
+    after: asyncio.Event | None = None
+    """An event for which the first batch waits."""
 
     async def flush(self, batch: list[Delivery]) -> None:
         """Carries out a batch: all submits in one statement, the other commands one by one."""
+        if self.after is not None:
+            await self.after.wait()
+        deprecation.outlet.set(deprecation.log_once)
         submits: list[tuple[Delivery, SubmitCommand]] = []
         for delivery in batch:
             await asyncio.sleep(0)  # lets the event loop dispatch runs in between

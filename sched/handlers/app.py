@@ -245,7 +245,7 @@ class ScheduleOptions(TypedDict, total=False):
 class NamedSchedule(Submission):
     """A schedule that an app declares. Its `name` is not one of its `options`."""
 
-    name: str = ""  # type: ignore[assignment]
+    name: str = ""
 
     def __init__(self, call: Call, when: Schedule, name: str, **options: Any) -> None:
         super().__init__(call, when, **options)

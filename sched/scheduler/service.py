@@ -24,6 +24,7 @@ from rota.sched.broker.messages import Outgoing
 from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, DEAD, entrance, work_queue
 from rota.sched.gateway.events import publish_events
 from rota.sched.gateway.ingest import Ingest
+from rota.sched.gateway.old_queue import OldQueue
 from rota.sched.member import monitor
 from rota.sched.member.heartbeat import Heartbeat, join
 from rota.sched.member.lifecycle import Backoff, every, stop_on_signals, until_first
@@ -85,6 +86,9 @@ class Scheduler:
         broker = open_broker(settings.broker, settings.namespace)
         self._publisher = broker.publisher("rota scheduler publish", self._broker_up)
         self._consumer = broker.consumer("rota scheduler consume", self._consumer_up)
+        self._old_queue = OldQueue(
+            self._store, self._command_link, broker, self._publisher, longest_hold=settings.longest_hold
+        )
         self._depths = Depths(min(QUIET_SECONDS, settings.reconcile_after / 4))
         self._dispatcher: Dispatcher | None = None
         self._member: int | None = None
@@ -97,10 +101,14 @@ class Scheduler:
         parts = (self._store, self._command_link, self._consumer, self._publisher)
         commands = Ingest(*parts, longest_hold=self._settings.longest_hold)
         collector = Collector(*parts, longest_hold=self._settings.longest_hold)
+        retiring = asyncio.create_task(self._old_queue.run())
+        commands.after = self._old_queue.emptied
         await commands.start()
         await collector.start()
         await self._consumer.start(store=identity)
         await self._memberships(stop)
+        retiring.cancel()
+        await asyncio.gather(retiring, return_exceptions=True)
         await commands.stop()
         await collector.stop()
         listening.cancel()
@@ -275,6 +283,7 @@ class Scheduler:
     async def _broker_up(self) -> None:
         for drift in await self._publisher.declare():
             log.warning("broker: %s", drift)
+        self._old_queue.connected.set()
         if self._dispatcher is not None:
             self._dispatcher.forget_declared()
 

@@ -10,14 +10,18 @@ one by one to find it.
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any
 
+from pika import spec
 from rota.sched.base.errors import Unreachable
-from rota.sched.broker.messages import Depth
+from rota.sched.broker.messages import PROBE, Depth
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.topology import Binding, Exchange, Queue, Topology
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from rota.sched.broker.rabbitmq.connection import Wire
 
 
@@ -35,14 +39,14 @@ class Declarer:
 
     async def declare(self, topology: Topology) -> list[str]:
         """Declares a topology. Returns a sentence for each object that exists with other properties. Raises Unreachable."""
-        requests = [_request(thing) for thing in topology]
+        requests = [request for thing in topology for request in _requests(thing)]
         calls = await self._open()
         try:
             for method, options in requests[:-1]:
                 calls.cast(getattr(calls.raw, method), **options)
             await self._call(*requests[-1])
         except ChannelGone:
-            return list(dict.fromkeys(filter(None, [await self._declare(*request) for request in requests])))
+            return list(dict.fromkeys(filter(None, [await self._declare_one(thing) for thing in topology])))
         return []
 
     async def depth(self, queue: str) -> Depth | None:
@@ -55,6 +59,29 @@ class Declarer:
             raise Unreachable(f"the broker does not report the depth of queue {queue!r}: {gone}") from gone
         return Depth(answer.method.message_count, answer.method.consumer_count)
 
+    async def knock(self, queue: str) -> bool:
+        """Returns whether a queue exists, and leaves a probe in it if it does. Raises Unreachable.
+
+        `depth` makes RabbitMQ log an error for a missing queue, while a probe just returns.
+        """
+        returned: list[object] = []
+        settled = asyncio.Event()
+        try:
+            calls = await self._open()
+            calls.lost.add_done_callback(lambda _: settled.set())
+            calls.raw.add_on_return_callback(lambda *message: returned.append(message))
+            await calls.call(calls.raw.confirm_delivery, lambda _: settled.set())
+            probe = spec.BasicProperties(type=PROBE)
+            calls.cast(
+                calls.raw.basic_publish, exchange="", routing_key=queue, body=b"", properties=probe, mandatory=True
+            )
+        except ChannelGone as gone:
+            raise Unreachable(f"the broker did not take a probe for queue {queue!r}: {gone}") from gone
+        await settled.wait()  # without a time limit, because an alarm delays the confirm
+        if calls.lost.done():  # for example, because this user may not publish to the default exchange
+            return await self.depth(queue) is not None
+        return not returned
+
     async def remove(self, queue: str) -> bool:
         """Deletes a queue if it is empty and has no consumer. Returns whether the queue is gone. Raises Unreachable.
 
@@ -65,6 +92,13 @@ class Declarer:
         if depth == Depth(0, 0):
             await self._call("queue_delete", {"queue": queue})
         return depth in {None, Depth(0, 0)}
+
+    async def _declare_one(self, thing: Exchange | Queue | Binding) -> str | None:
+        """Stops at the first difference, so that an old binding stays if its successor fails."""
+        for request in _requests(thing):
+            if difference := await self._declare(*request):
+                return difference
+        return None
 
     async def _declare(self, method: str, options: dict[str, Any]) -> str | None:
         name = options.get("queue") or options.get("destination") or options["exchange"]
@@ -94,6 +128,12 @@ class Declarer:
         if self._calls is None or self._calls.lost.done():
             self._calls = await Calls.open(self._wire)
         return self._calls
+
+
+def _requests(thing: Exchange | Queue | Binding) -> Iterator[tuple[str, dict[str, Any]]]:
+    yield _request(thing)
+    if isinstance(thing, Binding) and thing.replaces:  # RabbitMQ accepts this even if the queue does not exist
+        yield "queue_unbind", {"queue": thing.replaces, "exchange": thing.source, "routing_key": thing.key}
 
 
 def _request(thing: Exchange | Queue | Binding) -> tuple[str, dict[str, Any]]:

@@ -129,6 +129,11 @@ class BrokerLink:
         with closing(Declarer(self.wire)) as declarer:
             return [queue for queue in queues if await declarer.remove(queue)]
 
+    async def knock(self, queue: str) -> bool:
+        """Returns whether a queue exists, and leaves a probe in it if it does. Raises Unreachable."""
+        with closing(Declarer(self.wire)) as declarer:
+            return await declarer.knock(queue)
+
     async def passive(self, queue: str) -> Depth | None:
         """Returns the depth of a queue, given by its broker name. None if it does not exist. Raises Unreachable."""
         (depth,) = await self.depths([queue])

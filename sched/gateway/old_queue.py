@@ -1,0 +1,141 @@
+"""Empties the queue `rota.submit`, in which commands waited before version 0.1.0, and then deletes it.
+
+Every member moves the bindings of that queue to `rota.commands` when it connects (`topology.entrance`), so no new command arrives
+there. A scheduler consumes the rest like any other commands: it acknowledges each one after the store's commit.
+
+- The scheduler uses a connection of its own for this. If another scheduler deletes the queue meanwhile, only that connection ends.
+- Quorum queues have no `if-empty`. So the scheduler deletes the queue only after it has seen neither a message nor a consumer.
+  If an older member binds the queue again at that moment, the queue gets only copies of what `rota.commands` gets.
+- In a vhost without the queue, a scheduler sends one probe for each connection, and nothing else.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import RotaError
+from rota.sched.broker.messages import PROBE
+from rota.sched.broker.protocol import Knocking
+from rota.sched.broker.topology import COMMAND_QUEUE, OLD_COMMAND_QUEUE, entrance
+from rota.sched.gateway.ingest import Ingest
+from rota.sched.member.lifecycle import Backoff, set_within
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from rota.sched.broker.messages import Delivery
+    from rota.sched.broker.protocol import Broker, Publisher
+    from rota.sched.store.protocol import AsyncLink, Store
+
+log = logging.getLogger(__name__)
+
+POLL_SECONDS = 0.1
+"""The pause between two looks at the queue while the scheduler consumes it."""
+WATCH_SECONDS = 60.0
+"""The longest pause between two looks for the queue, once it has existed. An older member may declare it again."""
+HEAD_START = 30.0
+"""The longest time that new commands wait for the old ones, in seconds."""
+FORGOTTEN = timedelta(days=6)
+"""Keys last seven days from the submit. So the key of a run that ended this long ago has expired, or is about to."""
+MAYBE_DONE = (
+    f"it waited in the old queue {OLD_COMMAND_QUEUE}, and may be a copy of a command that was carried out long ago: "
+    "replay it only if its job has never run"
+)
+
+
+class OldIngest(Ingest):
+    """Consumes the old queue."""
+
+    queue = OLD_COMMAND_QUEUE
+
+    async def flush(self, batch: list[Delivery]) -> None:
+        """Carries out a batch, or parks it if its commands could take effect for a second time."""
+        commands = []
+        for delivery in batch:
+            if delivery.properties.type == PROBE:
+                self._consumer.ack(delivery)
+            else:
+                commands.append(delivery)
+        if commands and await self._has_stale_copies(commands[0]):
+            for delivery in commands:
+                self.park(delivery, MAYBE_DONE)
+        else:
+            await super().flush(commands)
+
+    async def _has_stale_copies(self, delivery: Delivery) -> bool:
+        """Whether the queue may have copies of commands whose keys have expired.
+
+        Versions 0.1.0 and 0.2.0 left the old queue bound, so it got a copy of each command that they carried out. They were also the
+        first to record the submitter of a run.
+        """
+        ended = Filter(until=datetime.now(UTC) - FORGOTTEN, limit=1000)
+        page = await self.patiently(self._store.find("history", ended), delivery)
+        return any(row["submitter"] is not None for row in page.rows)
+
+
+class OldQueue:
+    """Looks for the old queue whenever `connected` is set, and retires it. Use it only in the event loop."""
+
+    def __init__(
+        self, store: Store, link: AsyncLink, broker: Broker, publisher: Publisher, *, longest_hold: float
+    ) -> None:
+        self._store = store
+        self._link = link
+        self._broker = broker
+        self._publisher = publisher
+        self._longest_hold = longest_hold
+        self.connected = asyncio.Event()
+        """Set this when the publisher has connected and declared the topology."""
+        self.emptied = asyncio.Event()
+        """Set when the commands from before the start are done, so that a new resume does not overtake an old pause."""
+
+    async def run(self) -> None:
+        """Watches the queue until this is cancelled."""
+        if not isinstance(self._publisher, Knocking):
+            self.emptied.set()
+            return
+        asyncio.get_running_loop().call_later(HEAD_START, self.emptied.set)
+        await self.connected.wait()
+        backoff, watching = Backoff(1.0, WATCH_SECONDS), False
+        while True:
+            self.connected.clear()
+            try:
+                if await self._publisher.knock(OLD_COMMAND_QUEUE):
+                    watching = True
+                    await self._retire()
+            except RotaError as error:
+                if watching and self._publisher.up:  # otherwise the link has logged the reason
+                    log.warning("cannot retire the old queue %s yet: %s", OLD_COMMAND_QUEUE, error)
+                await set_within(self.connected, backoff.pause())
+                continue
+            self.emptied.set()
+            await (set_within(self.connected, WATCH_SECONDS) if watching else self.connected.wait())
+
+    async def _retire(self) -> None:
+        """Empties the queue until it can be deleted, which other consumers prevent."""
+        backoff = Backoff(1.0, WATCH_SECONDS)
+        while (depth := await self._publisher.passive(OLD_COMMAND_QUEUE)) is not None:
+            await self._publisher.declare(entrance())  # an older member may have bound the queue again
+            if depth.messages:
+                await self._empty()
+            self.emptied.set()
+            await asyncio.sleep(backoff.pause())  # for commands that RabbitMQ had routed before the bindings moved
+            if await self._publisher.remove([OLD_COMMAND_QUEUE]):
+                log.info("the old queue %s is gone: commands wait in %s", OLD_COMMAND_QUEUE, COMMAND_QUEUE)
+                return
+
+    async def _empty(self) -> None:
+        consumer = self._broker.consumer("rota scheduler old commands")
+        inbox = OldIngest(self._store, self._link, consumer, self._publisher, longest_hold=self._longest_hold)
+        await inbox.start()
+        try:
+            await consumer.start()
+            while (depth := await self._publisher.passive(OLD_COMMAND_QUEUE)) is not None:
+                await asyncio.sleep(POLL_SECONDS)
+                if not (depth.messages or consumer.held):
+                    break
+        finally:
+            await inbox.stop()
+            await consumer.close()
