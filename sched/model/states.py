@@ -1,21 +1,21 @@
 """The states of jobs, runs and members, and the transitions between them.
 
 A tick is in exactly one table at a time: in `job` (the future), in `run` (the present, in one of STATES), in `dead`, or in
-`history` (the past, with one of OUTCOMES). TRANSITIONS is the source of the store's check constraint, of the diagram in
-docs/explanation/protocol.md, and of the exhaustive test.
+`history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram in
+docs/explanation/protocol.md with TRANSITIONS.
 """
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, get_args
 
 State = Literal["waiting", "running", "retrying", "held"]
 Outcome = Literal["succeeded", "dead", "cancelled", "skipped", "expired", "discarded"]
 MemberKind = Literal["scheduler", "worker"]
 MemberState = Literal["live", "left", "dead"]
 
-STATES: tuple[State, ...] = ("waiting", "running", "retrying", "held")
-OUTCOMES: tuple[Outcome, ...] = ("succeeded", "dead", "cancelled", "skipped", "expired", "discarded")
+STATES: tuple[State, ...] = get_args(State)
+OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
 
 LOSSES_LIMIT = 3
 """A run that has lost this many workers is declared dead, because it probably crashes them."""

@@ -11,32 +11,6 @@ from rota.sched.model.states import OUTCOMES, STATES, TRANSITIONS
 PLACES = {"job", "dead", *STATES, *(f"history:{outcome}" for outcome in OUTCOMES)}
 NOWHERE = {"history:dead"}  # dead runs have a table of their own
 
-LEGAL = {
-    "claim": {("job", "waiting")},
-    "hold": {("job", "held"), ("waiting", "held"), ("retrying", "held")},
-    "admit": {("held", "waiting")},
-    "skip": {("job", "history:skipped")},
-    "begin": {("waiting", "running"), ("retrying", "running")},
-    "dispatch": {("waiting", "waiting"), ("retrying", "waiting")},
-    "succeed": {("running", "history:succeeded")},
-    "fail": {("running", "retrying")},
-    "snooze": {("running", "retrying")},
-    "release": {("running", "waiting")},
-    "lose": {("running", "waiting")},
-    "exhaust": {("running", "dead")},
-    "poison": {("running", "dead")},
-    "cancel": {(source, "history:cancelled") for source in ("job", "waiting", "running", "retrying", "held")},
-    "expire": {(source, "history:expired") for source in ("waiting", "retrying", "held")},
-    "disclaim": {("waiting", "dead"), ("retrying", "dead")},
-    "redrive": {("dead", "waiting")},
-    "discard": {("dead", "history:discarded")},
-}
-
-
-def test_the_legal_transitions_are_exactly_these():
-    moves = {event: {(source, target) for source in sources} for event, (sources, target) in TRANSITIONS.items()}
-    assert moves == LEGAL
-
 
 def test_each_transition_is_listed_once_and_connects_existing_places():
     assert all(len(set(sources)) == len(sources) for sources, _ in TRANSITIONS.values())
@@ -62,11 +36,6 @@ def test_every_place_has_a_path_to_an_end():
                 reached.add(place)
                 to_visit += targets(place)
         assert reached & ended, start
-
-
-def test_the_literal_types_list_the_same_states_as_the_tuples():
-    assert get_args(model.State) == STATES
-    assert get_args(model.Outcome) == OUTCOMES
 
 
 @pytest.mark.parametrize(

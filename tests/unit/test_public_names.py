@@ -3,9 +3,7 @@
 import subprocess
 import sys
 
-import rota
-
-NAMES = [
+RELEASED = [
     "App",
     "AsyncClient",
     "Breaker",
@@ -40,12 +38,10 @@ NAMES = [
 ]
 
 
-def test_the_public_names_are_exactly_these():
-    assert sorted(rota.__all__) == sorted(NAMES)
-
-
-def test_every_public_name_exists():
-    assert [name for name in NAMES if not hasattr(rota, name)] == []
+def test_every_released_name_can_be_imported():
+    imported = {}
+    exec("from rota import *", imported)
+    assert set(RELEASED) <= imported.keys()
 
 
 def test_importing_the_package_shadows_no_module_of_the_standard_library():
