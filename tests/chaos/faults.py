@@ -92,7 +92,7 @@ class Faults:
             hit.at = rows[0][2] if rows else None
             return len(rows) >= enough
 
-        self.world.until(found, AIM)
+        self.world.reaches(found, AIM)
 
     # Members.
 
@@ -220,7 +220,7 @@ class Faults:
     ) -> None:
         """Consume some messages of a work queue and pass them to `tamper`."""
         queue = f"rota.q.{QUEUES[int(fault.pick * len(QUEUES))]}"
-        self.world.until(self.world.broker_up.is_set, 30)
+        self.world.reaches(self.world.broker_up.is_set, 30)
         hit.what = "none"
         try:
             connection = pika.BlockingConnection(pika.URLParameters(self.world.rabbitmq.url))

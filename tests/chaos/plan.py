@@ -140,6 +140,11 @@ def _faults(seed: int, seconds: float, kind: str) -> list[Fault]:
     return [_fault(rng, kind, n, facts.earliest + slice_ * (n + rng.uniform(0.0, 0.8))) for n in range(count)]
 
 
+def again(seed: int, kind: str, number: int) -> Fault:
+    """Draw an extra fault of a kind, with bait of its own."""
+    return _fault(random.Random(f"{seed} {kind} again {number}"), kind, -number, 0.0)
+
+
 def _fault(rng: random.Random, kind: str, number: int, at: float) -> Fault:
     handlers = [handler for handler, count in KINDS[kind].bait.items() for _ in range(count)]
     jobs = tuple(_job(rng, f"{kind}-{number}-{n}", handler, KINDS[kind].hold) for n, handler in enumerate(handlers))

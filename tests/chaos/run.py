@@ -2,9 +2,10 @@
 
     make chaos SECONDS=120 JOBS=1500 SEED=7 FAULTS=broker,cut    (all optional)
 
-The seed determines the jobs and the faults (plan.py). After the last fault, the run waits until all jobs have ended, and
-compares the acknowledged jobs with their effects. The exit status is 1 if a job was lost or had its effect twice, or if a
-member exited unexpectedly. In these cases, the logs are kept.
+The seed determines the jobs and the faults (plan.py). If a kind of fault has hit no run in flight, the run repeats it.
+After the last fault, the run waits until all jobs have ended, and compares the acknowledged jobs with their effects.
+The exit status is 1 if a job was lost or had its effect twice, or if a member exited unexpectedly.
+In these cases, the logs are kept.
 
 The last line of output is one JSON object. In addition to the demo's figures, it has:
 
@@ -40,11 +41,12 @@ from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line ab
 from app import service  # noqa: E402
 from faults import Faults  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
-from plan import JOBS_PER_SECOND, KINDS, SHORTEST, USUAL, Plan, draw  # noqa: E402
+from plan import JOBS_PER_SECOND, KINDS, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
 from rota import Client, Unreachable  # noqa: E402
 from servers import signals  # noqa: E402
 from servers.errors import ServerError  # noqa: E402
+from servers.process import wait_until  # noqa: E402
 from world import World, open_world  # noqa: E402
 
 if TYPE_CHECKING:
@@ -60,6 +62,8 @@ SLOW = 30.0
 """If a recovery takes more seconds than this, print everything the store has about the job."""
 NOTICE = 60.0
 """Seconds to wait for threads that are in the middle of a fault."""
+REPEATS = 20
+"""The most extra faults of a kind that has not hit a run in flight."""
 
 TABLES = {
     "rota.job": "id",
@@ -138,6 +142,11 @@ class Run:
         self._thread(self._watch_limit)
         lanes = {kind.lane for kind in KINDS.values()}
         busy = [self._thread(self._feed), *(self._thread(self._lane, lane) for lane in lanes)]
+        self._attend(busy)
+        self._attend([self._thread(self._repeat_misses, lane) for lane in lanes])
+
+    def _attend(self, busy: list[threading.Thread]) -> None:
+        """Show the progress and redrive dead runs until the threads have ended."""
         while any(thread.is_alive() for thread in busy):
             self._show()
             self._redrive()
@@ -173,23 +182,31 @@ class Run:
                 return
             self.faults.run(fault)
 
+    def _repeat_misses(self, lane: Any) -> None:
+        """Repeat each kind of fault until it has hit a run in flight. On a slow machine, the planned ones may all miss."""
+        for kind in {fault.kind for fault in self.plan.of(lane)}:
+            for number in range(1, REPEATS + 1):
+                if self.world.stopping.is_set() or any(hit.runs for hit in self.faults.hits if hit.kind == kind):
+                    break
+                self.faults.run(again(self.plan.seed, kind, number))
+
     def _wait_for(self, at: float) -> None:
         self.world.stopping.wait(max(0.0, self.progress.begun + at - time.monotonic()))
 
     def _settle(self) -> None:
         """Wait until all commands are answered and every schedule has ticked again, then redrive until all jobs have ended."""
         self.progress.log("no more faults: waiting for the remaining jobs")
-        if not self._until(lambda: all(sender.idle for sender in self.senders.values()), ANSWERED):
+        if not self._reaches(lambda: all(sender.idle for sender in self.senders.values()), ANSWERED):
             self.acks.errors.append(f"some submissions were not answered within {ANSWERED:.0f} s")
-        if not self._until(lambda: self.canceller.idle, ANSWERED):
+        if not self._reaches(lambda: self.canceller.idle, ANSWERED):
             self.acks.errors.append(f"some jobs could not be cancelled within {ANSWERED:.0f} s")
         last = self.accounts.value("select count(*) from demo_effect")
         newer = "select count(distinct job) from (select job from demo_effect order by time offset %s) e where job = any(%s::uuid[])"
         ids = list(self.acks.schedules)
-        self._until(lambda: self.accounts.value(newer, last, ids) == len(ids), ANSWERED / 2)
+        self._reaches(lambda: self.accounts.value(newer, last, ids) == len(ids), ANSWERED / 2)
         for job in self.acks.schedules:
             retry_until_answered(self.world, partial(self.client.cancel, job))
-        self._until(lambda: self._redrive() and self.accounts.settled(), SETTLE)
+        self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
 
     def _redrive(self) -> bool:
         """Redrive all dead runs, every other one by AMQP, and return whether there are none left.
@@ -223,14 +240,14 @@ class Run:
         self.accounts.died += count
         self.accounts.redriven += count
 
-    def _until(self, done: Callable[[], bool], seconds: float) -> bool:
-        end = time.monotonic() + seconds
-        while not done():
-            if time.monotonic() > end:
-                return False
+    def _reaches(self, done: Callable[[], bool], seconds: float) -> bool:
+        """Wait up to `seconds` for a condition while the progress is shown, and return whether it was met."""
+
+        def shown_and_done() -> bool:
             self._show()
-            time.sleep(0.3)
-        return True
+            return done()
+
+        return wait_until(shown_and_done, seconds, 0.3)
 
     def _show(self) -> None:
         self.progress.show(self._status)

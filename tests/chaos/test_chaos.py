@@ -47,9 +47,7 @@ def test_half_a_minute_of_chaos_loses_nothing_and_duplicates_nothing(chaos):
     assert figures["guard_copies"] > 0
     # Clock faults need libfaketime, and a full disk needs root.
     assert set(figures["faults"]) >= {kind for kind in USUAL if not kind.startswith(("clock", "disk"))}
-    assert (
-        sum(kind["in_flight"] for kind in figures["faults"].values()) >= 5
-    )  # usually far more, but not on a slow machine
+    assert [kind for kind, counts in figures["faults"].items() if not counts["in_flight"]] == []
 
 
 def test_chaos_stops_cleanly_on_sigterm(chaos):

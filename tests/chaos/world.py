@@ -25,6 +25,7 @@ from proxy import Proxy
 from servers import Missing, NotReady, Postgres, RabbitMQ, signals
 from servers.cluster import Cluster
 from servers.instance import remove
+from servers.process import wait_until
 from servers.small_disk import SmallDiskPostgres
 
 if TYPE_CHECKING:
@@ -112,7 +113,7 @@ class World:
         self.crew.rota("access", "allow", "*", "change,redrive")
         prepare(self.postgres.url)
         self.progress.log("starting the members")
-        if not self.crew.start_all(self._clocks()) or not self.until(self._working, START):
+        if not self.crew.start_all(self._clocks()) or not self.reaches(self._working, START):
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")
 
     def _start_postgres(self) -> None:
@@ -153,13 +154,9 @@ class World:
         logs = (log.read_text(errors="replace") for log in self.logs.glob("worker*.log"))
         return sum(log.count("a copy in the delay ladder") for log in logs)
 
-    def until(self, done: Callable[[], object], seconds: float) -> bool:
+    def reaches(self, done: Callable[[], object], seconds: float) -> bool:
         """Wait up to `seconds` for a condition and return whether it was met. Gives up when the run is stopping."""
-        end = time.monotonic() + seconds
-        while not done():
-            if time.monotonic() > end or self.stopping.wait(0.03):
-                return False
-        return True
+        return wait_until(lambda: self.stopping.is_set() or bool(done()), seconds, 0.03) and not self.stopping.is_set()
 
 
 @contextmanager
