@@ -19,7 +19,7 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python setup upgrade up down demo chaos fuzz test test-latest test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools setup upgrade up down demo chaos fuzz quick test test-latest test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -28,6 +28,9 @@ python:
 	@command -v $(PYTHON) >/dev/null \
 	  || { test -z "$$ROTA_NO_INSTALL" && apt-get update -qq && apt-get install -y -qq --no-install-recommends python3 python3-venv >/dev/null; } \
 	  || { echo "Python is missing: install python3 3.11 or newer with its venv module" >&2; exit 3; }
+
+tools: python
+	@$(SERVICES) tools
 
 setup: python ## create .venv, install PostgreSQL and RabbitMQ
 	@$(SERVICES) setup
@@ -53,6 +56,9 @@ chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=
 fuzz: setup ## send hostile inputs to every interface while valid jobs run (N=10000 SEED=)
 	@$(VENV)/python tests/fuzz/run.py $(if $(N),-n $(N)) $(if $(SEED),--seed $(SEED))
 
+quick: lint ## run the linters and the tests that need no server, in about a minute (TESTS="options for pytest")
+	@$(VENV)/pytest -q -n auto --quick tests/unit tests/store tests/broker tests/field $(TESTS)
+
 test: setup ## run all tests with real servers (TESTS="options for pytest")
 	@$(SERVICES) run -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
 
@@ -67,14 +73,14 @@ test-upgrade: setup ## run the integration tests of the previous release on this
 	@$(VENV)/python tests/previous.py .rota/previous
 	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(SERVICES) run -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
-docs: setup ## build the documentation site in build/site
+docs: tools ## build the documentation site in build/site
 	@$(VENV)/python docs/site/build.py build/site
 	@echo "open build/site/index.html"
 
 release: setup ## build the wheel and sdist in dist, check them, try them on each Python of this machine (publishes nothing)
 	@$(VENV)/python .ci/release.py dist --install
 
-reference: setup ## write the pages of docs/reference that are generated from the code
+reference: tools ## write the pages of docs/reference that are generated from the code
 	@$(VENV)/python docs/reference/build.py
 
 screenshots: setup ## take the screenshots of the console for the README
@@ -89,7 +95,7 @@ mutants: setup ## introduce deliberate bugs one by one and check that the tests 
 bench: setup ## run the benchmarks of docs/explanation/performance.md (BENCH="pipeline --rounds 3" runs only bench/pipeline.py)
 	@$(SERVICES) run -- $(VENV)/python bench/$(BENCH_NAME).py $(filter-out $(BENCH_NAME),$(BENCH))
 
-lint: setup view ## run ruff, mypy and the import contracts
+lint: tools view ## run ruff, mypy and the import contracts
 	@$(VENV)/ruff check .
 	@$(VENV)/ruff format --check .
 	@MYPYPATH=.rota/lint:compose $(VENV)/mypy -p rota
@@ -102,7 +108,7 @@ lint: setup view ## run ruff, mypy and the import contracts
 view: python
 	@$(PYTHON) .ci/package_view.py .rota/lint
 
-format: setup ## format the code and apply ruff's safe fixes
+format: tools ## format the code and apply ruff's safe fixes
 	@$(VENV)/ruff format .
 	@$(VENV)/ruff check --fix .
 

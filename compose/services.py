@@ -2,6 +2,7 @@
 """Install and run Postgres and RabbitMQ for demo, tests and bench. See docs/contributing/README.md.
 
     services.py setup [--latest]                  create the virtual environment, install PostgreSQL and RabbitMQ
+    services.py tools                             create only the virtual environment
     services.py up [--json]                       start the servers in the background and print their URLs
     services.py down                              stop the servers
     services.py status [--json]                   list the running servers
@@ -36,6 +37,12 @@ def setup(services: Services, options: argparse.Namespace) -> int:
         _install(services)
         with suppress(Missing):  # the tests that need jq report it
             install.jq_bin()
+    return 0
+
+
+def tools(services: Services, _options: argparse.Namespace) -> int:
+    with services.locked():
+        venv.ensure(ROOT)
     return 0
 
 
@@ -126,7 +133,7 @@ def _print_urls(urls: dict[str, str], *, as_json: bool) -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest="name", required=True)
-    for action in (setup, up, down, status, clean, run, demo, rabbitmq4):
+    for action in (setup, tools, up, down, status, clean, run, demo, rabbitmq4):
         verb = verbs.add_parser(action.__name__)
         verb.set_defaults(action=action)
         verb.add_argument("--json", action="store_true")

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import time
-from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any
 
 from selenium import webdriver
 from selenium.common.exceptions import NoSuchElementException, StaleElementReferenceException, WebDriverException
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 
+from tests.waiting import until
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-
-SECONDS = 30.0
 
 
 class Browser:
@@ -33,17 +32,15 @@ class Browser:
         """The text of the page."""
         return self.until("the page", lambda: self.driver.find_element(By.TAG_NAME, "body").text or " ")
 
-    def until(self, what: str, found: Callable[[], object]) -> str:
-        """Waits for a condition, and returns its value."""
-        end = time.monotonic() + SECONDS
-        while True:
-            try:
-                if value := found():
-                    return value  # type: ignore[return-value]
-            except (NoSuchElementException, StaleElementReferenceException):
-                pass
-            assert time.monotonic() < end, f"no {what} in {self.driver.find_element(By.TAG_NAME, 'body').text}"
-            time.sleep(0.05)
+    def until(self, event: str, done: Callable[[], object]) -> Any:
+        """Calls `until`. An element that the page lacks, or has just replaced, only means that the wait goes on."""
+
+        def found() -> object:
+            with suppress(NoSuchElementException, StaleElementReferenceException):
+                return done()
+            return None
+
+        return until(found, event, report=lambda: self.driver.find_element(By.TAG_NAME, "body").text)
 
     def sees(self, text: str) -> None:
         """Waits until the page has this text."""

@@ -10,14 +10,13 @@ docs/contributing/README.md describes how the tests find or start their servers.
 
 import asyncio
 import contextlib
+import gc
 import inspect
 import os
 import secrets
 import signal
 import subprocess
 import sys
-import time
-from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -34,25 +33,34 @@ sys.path.insert(0, str(ROOT / "compose"))
 from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, process  # noqa: E402 - needs the path above
 from servers.databases import create_database, drop_database  # noqa: E402
 from servers.management import Management  # noqa: E402
+from servers.postgres import quick_verifier  # noqa: E402
 from servers.rabbitmq4 import RabbitMQ4  # noqa: E402
 from servers.services import Urls  # noqa: E402
 
 from tests import trust  # noqa: E402
+from tests.vhosts import Vhosts  # noqa: E402
+from tests.waiting import BOUND  # noqa: E402
 
-BOUND = 120.0
-"""Seconds after which a condition that a test waits for counts as hung. It is generous, because a busy machine is slow."""
 ASYNC_BOUND = 300.0  # seconds after which an `async def` test counts as hung
 NEXT = os.environ.get("ROTA_TEST_NEXT")
 """The program `rota` of the next release, whose `make test-upgrade` runs these tests on its schema and with its members."""
 
 
-# A slow example only shows that the machine is slow.
-settings.register_profile("steady", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# Every run tries the same examples. A slow example only shows that the machine is slow.
+settings.register_profile("steady", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("steady")
+# `--hypothesis-profile=search` tries new examples.
+settings.register_profile("search", settings.get_profile("steady"), derandomize=False, print_blob=True)
 # `--hypothesis-profile=unshrunk` reports failures without shrinking them, which is faster.
 settings.register_profile(
     "unshrunk", settings.get_profile("steady"), phases=[Phase.explicit, Phase.reuse, Phase.generate]
 )
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--quick", action="store_true", help="only the tests that need no server and are not marked `slow`"
+    )
 
 
 def pytest_configure() -> None:
@@ -84,8 +92,10 @@ def missing(error: Exception) -> None:
 
 
 @pytest.fixture(scope="session")
-def services() -> Iterator[Urls]:
+def services(pytestconfig: pytest.Config) -> Iterator[Urls]:
     """The URLs of the servers. Servers that are not running yet are started, and stopped at the end."""
+    if pytestconfig.getoption("quick"):
+        pytest.fail("this test needs a server: mark it `slow`", pytrace=False)
     with contextlib.ExitStack() as stack:
         try:
             urls = stack.enter_context(Services(ROOT).use())
@@ -123,8 +133,9 @@ def create_roles(url: str, shared: str | None = None) -> None:
         # The roles belong to the server, and all test processes start at the same time.
         connection.execute("select pg_advisory_xact_lock(1919251554)")
         for kind in trust.ROLES:
-            if not connection.execute("select 1 from pg_roles where rolname = %s", [trust.role(kind)]).fetchone():
-                connection.execute(f"create role {trust.role(kind)} login password '{trust.role(kind)}'")
+            name = trust.role(kind)
+            if not connection.execute("select 1 from pg_roles where rolname = %s", [name]).fetchone():
+                connection.execute(f"create role {name} login password '{quick_verifier(name)}'")
         connection.execute(trust.grants("owner", urlsplit(url).path[1:]))
     with psycopg.connect(url) as connection:
         # Tests create the tables of handlers.
@@ -235,44 +246,6 @@ def management(services: Urls) -> Management:
     return found
 
 
-class Vhosts:
-    """Creates vhosts, and deletes them a few seconds after their test, when no client uses them any more.
-
-    After a client is killed, its channel may go on declaring queues for a moment. If a queue is deleted while it is being
-    declared, a node of RabbitMQ 3.10 loses the supervisor of all dead-letter workers. Further declares of such queues then fail
-    until the node is restarted.
-    """
-
-    REST = 3.0
-
-    def __init__(self, management: Management) -> None:
-        self._management = management
-        self._member = f"rota_test_{secrets.token_hex(6)}"
-        self._over: deque[tuple[float, str]] = deque()
-
-    def make(self) -> Iterator[Callable[[], str]]:
-        """Yields a function that creates vhosts, and marks them for deletion afterwards."""
-        names: list[str] = []
-
-        def make() -> str:
-            names.append(f"rota_test_{secrets.token_hex(6)}")
-            self._management.create_vhost(names[-1])
-            return self._management.create_user(self._member, names[-1], **trust.permissions("members"))
-
-        yield make
-        self._over += [(time.monotonic(), name) for name in names]
-        while self._over and self._over[0][0] < time.monotonic() - self.REST:
-            self._management.delete_vhost(self._over.popleft()[1])
-
-    def close(self) -> None:
-        """Deletes the remaining vhosts."""
-        if self._over:
-            time.sleep(max(0.0, self._over[-1][0] + self.REST - time.monotonic()))
-        for _, name in self._over:
-            self._management.delete_vhost(name)
-        self._management.delete_user(self._member)
-
-
 @pytest.fixture(scope="session")
 def vhosts(management: Management) -> Iterator[Vhosts]:
     """The vhosts of all tests in this process."""
@@ -283,20 +256,22 @@ def vhosts(management: Management) -> Iterator[Vhosts]:
 @pytest.fixture
 def make_vhost(vhosts: Vhosts) -> Iterator[Callable[[], str]]:
     """Creates an empty vhost and returns its URL. It is deleted after the test."""
-    yield from vhosts.make()
+    with contextlib.ExitStack() as stack:
+        yield lambda: stack.enter_context(vhosts.lend(declared=False))
 
 
 @pytest.fixture(scope="module")
 def module_broker_url(vhosts: Vhosts) -> Iterator[str]:
     """The URL of a vhost that a module's read-only tests share."""
-    for make in vhosts.make():
-        yield make()
+    with vhosts.lend(declared=False) as url:
+        yield url
 
 
 @pytest.fixture
-def broker_url(make_vhost: Callable[[], str]) -> str:
-    """The URL of an empty vhost."""
-    return make_vhost()
+def broker_url(vhosts: Vhosts, request: pytest.FixtureRequest) -> Iterator[str]:
+    """The URL of a vhost with Rota's shared topology, and without messages. For a test marked `empty_vhost`, it has nothing."""
+    with vhosts.lend(declared=not request.node.get_closest_marker("empty_vhost")) as url:
+        yield url
 
 
 @pytest.fixture
@@ -356,8 +331,8 @@ def _node_vhosts(_node: RabbitMQ) -> Vhosts:
 @pytest.fixture
 def node_url(_node_vhosts: Vhosts) -> Iterator[str]:
     """The URL of an empty vhost on `node`."""
-    for make in _node_vhosts.make():
-        yield make()
+    with _node_vhosts.lend(declared=False) as url:
+        yield url
 
 
 @pytest.fixture
@@ -387,11 +362,23 @@ def low_on(resource: str, node: RabbitMQ) -> Iterator[None]:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Runs all tests on `node` in one xdist process. Starting more nodes would take longer than the tests."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("quick"):
+        config.hook.pytest_deselected(items=[item for item in items if not is_quick(item)])
+        items[:] = filter(is_quick, items)
     for item in items:
-        if "node" in getattr(item, "fixturenames", ()):
+        if (
+            "node" in item.fixturenames
+        ):  # in one xdist process, because more nodes take longer to start than the tests run
             item.add_marker(pytest.mark.xdist_group("node"))
+
+
+def is_quick(item: pytest.Item) -> bool:
+    return not ({"services", "make_postgres"} & {*item.fixturenames} or item.get_closest_marker("slow"))
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # otherwise each full collection walks through all tests and modules
 
 
 @pytest.fixture

@@ -54,6 +54,10 @@ class Management:
         self._ensure("PUT", f"/api/vhosts/{quote(name, safe='')}")
         everything = {"configure": ".*", "write": ".*", "read": ".*"}
         self._ensure("PUT", f"/api/permissions/{quote(name, safe='')}/{quote(self._user, safe='')}", everything)
+        return self.vhost_url(name)
+
+    def vhost_url(self, name: str) -> str:
+        """Return the AMQP URL of a vhost for the URL's user."""
         return urlunsplit(self._broker._replace(path="/" + quote(name, safe="")))
 
     def create_user(self, name: str, vhost: str, *, configure: str = "", write: str = "", read: str = "") -> str:
@@ -67,11 +71,15 @@ class Management:
 
     def delete_user(self, name: str) -> None:
         """Delete a user, if it exists, and close its connections."""
-        self._ensure("DELETE", f"/api/users/{quote(name, safe='')}")
+        self.delete(f"/api/users/{quote(name, safe='')}")
 
     def delete_vhost(self, name: str) -> None:
         """Delete a vhost and everything in it, if it exists."""
-        self._ensure("DELETE", f"/api/vhosts/{quote(name, safe='')}")
+        self.delete(f"/api/vhosts/{quote(name, safe='')}")
+
+    def delete(self, path: str) -> None:
+        """Delete the object at a path of the API, if it exists."""
+        self._ensure("DELETE", path)
 
     def _ensure(self, method: str, path: str, body: object = None) -> None:
         """Create or delete something.

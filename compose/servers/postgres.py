@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import hmac
 import os
 import pwd
 import shutil
 import signal
 import subprocess
 import tempfile
+from base64 import b64encode
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -101,7 +103,7 @@ class Postgres(Instance):
     def _initdb(self, programs: Path, uid: int | None) -> None:
         # The server's user has access to /var/tmp, but perhaps not to TMPDIR.
         with tempfile.NamedTemporaryFile("w", dir="/var/tmp", prefix="rota-", suffix=".pw") as secret:
-            secret.write(PASSWORD)
+            secret.write(quick_verifier(PASSWORD))
             secret.flush()
             if uid is not None:
                 os.chown(secret.name, uid, -1)
@@ -144,6 +146,18 @@ class Postgres(Instance):
                 return False
             made.touch()
         return True
+
+
+def quick_verifier(password: str) -> str:
+    """Return what Postgres stores for a password (RFC 5803), but with one round of hashing. Only for passwords that are public.
+
+    The usual 4,096 rounds are most of the cost of a connection.
+    """
+    salt = os.urandom(16)
+    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, 1)
+    stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    parts = (b64encode(part).decode() for part in (salt, stored, hmac.digest(salted, b"Server Key", "sha256")))
+    return "SCRAM-SHA-256$1:{}${}:{}".format(*parts)
 
 
 def server_user() -> int | None:

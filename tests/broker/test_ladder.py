@@ -17,14 +17,16 @@ from rota.sched.broker.rabbitmq import Consumer, Outgoing, Publish, Publisher
 from rota.sched.broker.topology import DELAY_PREFIX, PARKED, RUNGS, delay_route, delay_seconds, rung, work_queue
 from servers.management import Management
 
-from tests.broker.waiting import until
 from tests.conftest import BOUND
+from tests.waiting import until_async
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from rota.sched.broker.rabbitmq import Delivery
     from servers import RabbitMQ
+
+pytestmark = pytest.mark.empty_vhost
 
 LONGEST = 20
 """The longest delay in seconds. The shortest is 1."""
@@ -125,7 +127,7 @@ async def test_thousands_of_delayed_messages_arrive_although_the_queue_of_others
     vhost = broker_url.rpartition("/")[2]
     await asyncio.to_thread(management.request, "DELETE", f"/api/queues/{vhost}/{work_queue('gone')}")
     await ladder.send((str(n) for n in range(5000)), lambda: draw.uniform(1, LONGEST))
-    await until(lambda: len(ladder.arrived) == 5000, ARRIVAL_BOUND)
+    await until_async(lambda: len(ladder.arrived) == 5000, bound=ARRIVAL_BOUND)
     assert max(ladder.copies.values()) == 1
     await ladder.empty()
     late = ladder.late()
@@ -174,15 +176,15 @@ async def test_a_killed_broker_delays_messages_but_loses_none(restarted, node_ur
     ladder, draw = Ladder(node_url), random.Random(6)
     await ladder.start()
     await ladder.send((str(n) for n in range(5000)), lambda: draw.uniform(1, LONGEST))
-    await until(lambda: len(ladder.arrived) >= 2500)
+    await until_async(lambda: len(ladder.arrived) >= 2500)
     await asyncio.to_thread(restarted.crash)
-    await until(lambda: not (ladder.publisher.up or ladder.consumer.up))
+    await until_async(lambda: not (ladder.publisher.up or ladder.consumer.up))
     down = time.monotonic()
     await asyncio.to_thread(restarted.start)
-    await until(lambda: ladder.publisher.up and ladder.consumer.up)
+    await until_async(lambda: ladder.publisher.up and ladder.consumer.up)
     outage = time.monotonic() - down
     try:
-        await until(lambda: not ladder.missing(), ARRIVAL_BOUND)
+        await until_async(lambda: not ladder.missing(), bound=ARRIVAL_BOUND)
     except TimeoutError:
         pytest.fail(await asyncio.to_thread(picture, ladder, restarted, node_url), pytrace=False)
     late = ladder.late()

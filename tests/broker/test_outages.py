@@ -13,8 +13,8 @@ from rota.sched.broker.rabbitmq import Consumer, Outgoing, Publish, Publisher
 from rota.sched.broker.rabbitmq import publisher as publishing
 from rota.sched.broker.topology import JOBS, work_queue
 
-from tests.broker.waiting import until
 from tests.conftest import ALARMS, BOUND, low_on
+from tests.waiting import until_async
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -43,7 +43,7 @@ async def until_confirmed(out: Publisher, message: Outgoing) -> None:
     """Sends a message until the broker confirms it. On a busy machine, the connection may be lost again after a thaw."""
     async with asyncio.timeout(BOUND):
         while await out.send(message) is not Publish.CONFIRMED:
-            await until(lambda: out.up)
+            await until_async(lambda: out.up)
 
 
 async def test_a_crash_of_the_broker_loses_no_confirmed_message_and_both_links_reconnect(node, node_url):
@@ -59,18 +59,18 @@ async def test_a_crash_of_the_broker_loses_no_confirmed_message_and_both_links_r
     confirmed = {n for n in range(500) if await out.send(outgoing(n)) is Publish.CONFIRMED}
     await source.start(BOUND)
     await source.consume(work_queue("mail"), 50, take)
-    await until(lambda: got)
+    await until_async(lambda: got)
     # RabbitMQ 3.10 never finds the leader of a quorum queue that was declared moments before a kill -9.
     older = asyncio.get_running_loop().time() + 8
-    await until(lambda: asyncio.get_running_loop().time() > older)
+    await until_async(lambda: asyncio.get_running_loop().time() > older)
     await asyncio.to_thread(node.crash)
-    await until(lambda: not (out.up or source.up))
+    await until_async(lambda: not (out.up or source.up))
     assert await out.send(outgoing(-1)) is Publish.UNKNOWN
     assert out.trouble
     await asyncio.to_thread(node.start)
-    await until(lambda: out.up and source.up)
+    await until_async(lambda: out.up and source.up)
     assert await out.send(outgoing(500)) is Publish.CONFIRMED
-    await until(lambda: len(got) == 501)
+    await until_async(lambda: len(got) == 501)
     assert set(got) == {str(n) for n in confirmed | {500}}
     await source.close()
     await out.close()
@@ -84,7 +84,7 @@ async def test_publishes_to_a_frozen_broker_are_unknown_in_bounded_time_and_succ
     for number in range(10):
         out.publish(outgoing(number), outcomes.append)
     assert not await out.flush(0.2) or not out.up, "on a busy machine, the link may be down already"
-    await until(lambda: len(outcomes) == 10)
+    await until_async(lambda: len(outcomes) == 10)
     assert set(outcomes) == {Publish.UNKNOWN}
     assert not out.up
     node.thaw()
@@ -133,10 +133,10 @@ async def test_an_alarm_delays_publishes_but_loses_none(node, node_url, resource
             out.publish(outgoing(next(numbers)), held.append)
         out._watch_confirms(out._confirms.published)  # as if they had waited for a long time
         with contextlib.suppress(TimeoutError):
-            await until(lambda: not out.up or held, 2)
+            await until_async(lambda: not out.up or held, bound=2)
         assert (out.up, out.trouble, out.blocked, held) == (True, None, True, [])
     sent = next(numbers)
-    await until(lambda: len(outcomes) + len(held) == sent)
+    await until_async(lambda: len(outcomes) + len(held) == sent)
     assert {*outcomes, *held} == {Publish.CONFIRMED}
     assert not out.blocked
     await out.close()

@@ -15,11 +15,13 @@ from rota.sched.broker.rabbitmq.owner import MARK
 from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, JOBS, PARKED, SUBMIT, delay_route, work_queue
 
 from tests.broker.test_rabbitmq import cut
-from tests.broker.waiting import until
 from tests.conftest import BOUND
+from tests.waiting import until_async
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+
+pytestmark = pytest.mark.empty_vhost
 
 OURS, THEIRS = str(uuid.uuid4()), str(uuid.uuid4())
 
@@ -29,7 +31,7 @@ async def member(url: str, store: str, name: str = "member") -> AsyncIterator[Pu
     link = Publisher(url, name)
     await link.start(store=store)
     try:
-        await until(lambda: link.up)
+        await until_async(lambda: link.up)
         yield link
     finally:
         await link.close()
@@ -77,12 +79,12 @@ async def test_a_member_whose_vhost_was_taken_over_publishes_nothing_until_the_v
         await asyncio.to_thread(management.request, "DELETE", f"{path(broker_url, 'exchanges')}/{MARK}")
         async with member(broker_url, THEIRS):
             await cut(management, vhost, "ours")
-            await until(lambda: link.foreign)
+            await until_async(lambda: link.foreign)
             assert not link.up
             assert THEIRS in link.trouble
             assert await link.send(Outgoing(JOBS, work_queue("mail"), b"{}", "m")) is Publish.UNKNOWN
         await asyncio.to_thread(management.request, "DELETE", f"{path(broker_url, 'exchanges')}/{MARK}")
-        await until(lambda: link.up)
+        await until_async(lambda: link.up)
         assert link.foreign is None
     with pytest.raises(ForeignVhost):  # the empty vhost was marked again
         await Publisher(broker_url, "theirs").start(store=THEIRS)
@@ -102,7 +104,7 @@ class Tenant:
 
     async def open(self, store: str) -> None:
         await self.publisher.start(store=store)
-        await until(lambda: self.publisher.up)
+        await until_async(lambda: self.publisher.up)
         await self.consumer.start(BOUND, store=store)
         for queue in (work_queue("mail"), PARKED, COMMAND_QUEUE, "rota.dead"):
             self.got[queue] = []
@@ -145,7 +147,7 @@ async def test_namespaces_on_one_vhost_share_nothing(broker_url, management):
         assert await tenant.publisher.send(Outgoing("", "reply.gone", b"{}", "gone")) is Publish.RETURNED
     for name, tenant in tenants.items():
         own = name.encode()
-        await until(lambda tenant=tenant: sum(map(len, tenant.got.values())) >= 9)
+        await until_async(lambda tenant=tenant: sum(map(len, tenant.got.values())) >= 9)
         assert {queue: sorted(bodies) for queue, bodies in tenant.got.items()} == {
             "rota.q.mail": [b"0 " + own, b"1 " + own, b"6 " + own, b"bad " + own],
             "rota.parked": [b"2 " + own, b"3 " + own],

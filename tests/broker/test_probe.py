@@ -9,6 +9,8 @@ from rota.sched.broker.topology import DEAD
 
 from tests.conftest import BOUND
 
+pytestmark = pytest.mark.empty_vhost
+
 
 async def test_the_probe_finds_at_least_once_dead_lettering_and_leaves_nothing_behind(broker_url, management):
     link = BrokerLink(broker_url, "probe")

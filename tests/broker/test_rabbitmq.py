@@ -16,13 +16,15 @@ from rota.sched.broker.rabbitmq import BrokerLink, LoginRefused, Outgoing, Publi
 from rota.sched.broker.rabbitmq.publisher import MAX_BODY
 from rota.sched.broker.topology import DEAD, DELIVERY_LIMIT, JOBS, PARKED, delay_route, rung, work_queue
 
-from tests.broker.waiting import until
 from tests.conftest import BOUND
+from tests.waiting import until_async
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from rota.sched.broker.rabbitmq import Delivery
+
+pytestmark = pytest.mark.empty_vhost
 
 
 class Pair(conformance.Pair):
@@ -52,9 +54,7 @@ async def cut(management: Any, vhost: str, name: str) -> None:
         found.extend(c["name"] for c in listed if c.get("client_properties", {}).get("connection_name") == name)
         return bool(found)
 
-    async with asyncio.timeout(BOUND):
-        while not await asyncio.to_thread(look):  # noqa: ASYNC110 - the broker lists a connection late
-            await asyncio.sleep(0.05)
+    await until_async(lambda: asyncio.to_thread(look), "the broker to list the connection")
     await asyncio.to_thread(management.request, "DELETE", f"/api/connections/{quote(found[0], safe='')}")
 
 
@@ -111,7 +111,7 @@ async def test_thousands_of_pipelined_publishes_are_each_confirmed_once(broker_u
         assert await pair.publisher.flush(BOUND)
         assert Counter(outcomes) == {Publish.CONFIRMED: 5000}
         got = await pair.collect("rota.q.mail")
-        await until(lambda: len(got) == 5000)
+        await until_async(lambda: len(got) == 5000)
         assert len({d.properties.message_id for d in got}) == 5000
 
 
@@ -167,7 +167,7 @@ async def test_delayed_messages_for_an_unknown_queue_are_parked_and_do_not_hold_
         lost = [pair.publisher.send(Outgoing(*route, b"lost", str(n))) for n in range(40)]
         assert set(await asyncio.gather(*lost)) == {Publish.CONFIRMED}
         await pair.publisher.send(Outgoing(*delay_route(1, "mail"), b"fine", "fine"))
-        await until(lambda: got and len(parked) == 40)
+        await until_async(lambda: got and len(parked) == 40)
         assert {d.properties.message_id for d in parked} == {str(n) for n in range(40)}
 
 
@@ -188,7 +188,7 @@ async def test_an_interrupted_cancel_of_the_consumers_is_completed_by_the_next_o
         new = await pair.collect("rota.q.mail")
         for body in ("one", "two", "three"):
             await pair.send(body)
-        await until(lambda: len(old) + len(new) == 3)
+        await until_async(lambda: len(old) + len(new) == 3)
         assert bodies(new) == ["one", "two", "three"]
 
 
@@ -208,7 +208,7 @@ async def test_publishes_in_flight_are_unknown_after_a_disconnect_and_later_ones
                     await asyncio.sleep(0)
         await cutting
         assert len(publisher._confirms) == 0
-        await until(lambda: publisher.up)
+        await until_async(lambda: publisher.up)
         assert await pair.send("after") is Publish.CONFIRMED
         assert len(outcomes) == sent
         assert set(outcomes) == {Publish.CONFIRMED, Publish.UNKNOWN}
@@ -218,10 +218,10 @@ async def test_a_consumer_reconnects_in_a_new_epoch_and_old_acks_are_void(broker
     async with Pair(broker_url) as pair:
         got = await pair.collect("rota.q.mail", ack=False)
         await pair.send("m")
-        await until(lambda: got)
+        await until_async(lambda: got)
         first = pair.consumer.epoch
         await cut(management, pair.vhost, "consumer")
-        await until(lambda: len(got) == 2)
+        await until_async(lambda: len(got) == 2)
         assert got[1].epoch == pair.consumer.epoch == first + 1
         assert got[1].redelivered
         for settle in (pair.consumer.ack, pair.consumer.nack, pair.consumer.reject):
@@ -229,7 +229,7 @@ async def test_a_consumer_reconnects_in_a_new_epoch_and_old_acks_are_void(broker
         assert pair.consumer.held == 1
         assert pair.consumer.ack(got[1])
         await pair.consumer.cancel()
-        await until(lambda: pair.consumer.held == 0)
+        await until_async(lambda: pair.consumer.held == 0)
         assert (await pair.publisher.passive("rota.q.mail")).messages == 0
 
 
@@ -237,13 +237,13 @@ async def test_a_consumer_of_a_deleted_queue_declares_it_again_and_goes_on(broke
     async with Pair(broker_url) as pair:
         got = await pair.collect("rota.q.mail")
         await pair.send("before")
-        await until(lambda: got)
+        await until_async(lambda: got)
         epoch = pair.consumer.epoch
         path = f"/api/queues/{quote(pair.vhost, safe='')}/rota.q.mail"
         await asyncio.to_thread(management.request, "DELETE", path)
-        await until(lambda: pair.consumer.epoch > epoch and pair.consumer.up)
+        await until_async(lambda: pair.consumer.epoch > epoch and pair.consumer.up)
         assert await pair.send("after") is Publish.CONFIRMED
-        await until(lambda: len(got) == 2)
+        await until_async(lambda: len(got) == 2)
         assert bodies(got) == ["before", "after"]
 
 
@@ -259,7 +259,7 @@ async def test_an_exception_in_on_message_ends_the_epoch_but_not_the_link(broker
 
         await pair.consumer.consume("rota.q.mail", 10, take)
         await pair.send("m")
-        await until(lambda: len(got) == 2)
+        await until_async(lambda: len(got) == 2)
         assert got[1].epoch > got[0].epoch
         assert not pair.consumer.ack(got[0])
     assert "handling a message from rota.q.mail failed" in caplog.text
@@ -277,7 +277,7 @@ async def test_an_exception_in_a_subscribers_callback_ends_nothing(broker_url, c
         epoch = pair.consumer.epoch
         for body in (b"a", b"b"):
             await pair.publisher.send(Outgoing("rota.control", "", body, "m"))
-        await until(lambda: len(received) == 2)
+        await until_async(lambda: len(received) == 2)
         assert pair.consumer.epoch == epoch
     assert "a callback of the broker connection failed" in caplog.text
 
@@ -290,9 +290,9 @@ async def test_a_consumer_that_the_broker_has_dropped_notices_it_and_starts_agai
         await pair.send("1")
         assert got == []
         await pair.consumer.check()
-        await until(lambda: got)
+        await until_async(lambda: got)
         epoch = pair.consumer.epoch
         await pair.send("2")
         await pair.consumer.check()
-        await until(lambda: len(got) == 2)
+        await until_async(lambda: len(got) == 2)
         assert pair.consumer.epoch == epoch

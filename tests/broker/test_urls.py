@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import time
+import subprocess
+import sys
 
 import pytest
 from hypothesis import given
@@ -12,6 +13,8 @@ from rota.sched.base.masks import mask, mask_text
 from rota.sched.base.urls import HEARTBEAT, parse_broker
 from rota.sched.broker.rabbitmq.connection import parameters
 from rota.sched.store import open_store
+
+from tests.waiting import BOUND
 
 
 @pytest.mark.parametrize(
@@ -159,8 +162,11 @@ def test_a_web_address_in_free_text_is_not_changed():
 
 
 def test_masking_takes_linear_time():
-    """An error text of 16,000 dashes once blocked a worker for two seconds."""
-    began = time.process_time()
-    for piece in ("a-", "http://a:", "x://a:/", "a:"):
-        mask_text(piece * (64_000 // len(piece)))
-    assert time.process_time() - began < 5
+    """A pattern with quadratic cost needs two seconds for 16,000 dashes, and hours for these texts."""
+    program = """
+from rota.sched.base.masks import mask_text
+for piece in ("a-", "http://a:", "x://a:/", "a:"):
+    text = piece * (1_000_000 // len(piece))
+    assert mask_text(text + " token=abc") == text + " token=***"
+"""
+    subprocess.run([sys.executable, "-P", "-c", program], check=True, timeout=BOUND)

@@ -19,10 +19,11 @@ from tests.integration.conftest import COMPOSE, Fleet, fleet  # noqa: F401 - a f
 from tests.store.conftest import PostgresHouse, PostgresTestbed, house  # noqa: F401 - a fixture
 
 if TYPE_CHECKING:
-    import subprocess
     from collections.abc import Callable, Iterator
 
     from rota.sched.store.protocol import SyncLink
+
+    from tests.forks import Process
 
 T = TypeVar("T")
 HERE = Path(__file__).parent
@@ -88,7 +89,7 @@ class FleetWithClocks(Fleet):
             "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # see tests/chaos/clocks.py
         }
 
-    def start(self, kind: str, *options: str, clock: int = 0) -> subprocess.Popen[bytes]:
+    def start(self, kind: str, *options: str, clock: int = 0) -> Process:
         right = self.env
         self.env = right | self.clock(clock)
         try:

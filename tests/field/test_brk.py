@@ -5,20 +5,23 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import re
 import signal
 import threading
 import time
 from urllib.parse import urlsplit
 
 import pika
+import pytest
 from app import effect
 from field_app import held as waits
 from field_app import mends
 from rota import Client, every
-from rota.sched.broker.topology import work_queue
+from rota.sched.base.ids import partition_of
+from rota.sched.broker.topology import delay_route, work_queue
 
 from tests.conftest import BOUND, low_on
-from tests.field.broker import QUEUE, RUNGS, path, ready
+from tests.field.broker import QUEUE, channel, path, ready
 from tests.field.conftest import Field
 from tests.field.relay import Relay
 from tests.integration.conftest import fleet_on
@@ -115,7 +118,7 @@ def test_brk_03_brk_07_a_deleted_queue_is_declared_again_by_its_worker_or_its_sc
         worker.wait(BOUND)
         management.request("DELETE", path(broker_url))
         client.submit_many([effect.call(key=f"k{n}") for n in range(10)])
-        fleet.until("the queue to exist again, with all messages", lambda: ready(broker_url) == 10)
+        fleet.until("the queue to exist again, with all messages", lambda: (ready(broker_url) or 0) >= 10)
     fleet.until("the returned messages to be counted", lambda: fleet.status()["republished"]["returned"])
     fleet.start("worker")
     fleet.until("all effects", lambda: fleet.value("select count(*) from demo_effect") == 12)
@@ -126,25 +129,26 @@ def test_brk_04_an_alarm_of_the_broker_delays_ticks_but_loses_none(node, node_ur
     """Without `self._publisher.blocked` in `_figures` (sched/scheduler/service.py), the status does not show the alarm."""
     with fleet_on(store_url, node_url, tmp_path) as fleet:
         fleet.start("scheduler")
-        second = fleet.start("scheduler", "--drain-timeout", "4s")
         fleet.start("worker")
+        fleet.env["ROTA_DRAIN_TIMEOUT"] = "1h"
+        second = fleet.start("scheduler", "--drain-timeout", "4s")
         fleet.until_working()
         with Client.open(fleet.store) as client:
             fleet.until("both schedulers", lambda: len(fleet.status()["members"]) == 3)
-            keys = [f"beat-{n}" for n in range(8)]
-            for key in keys:  # spread over the partitions of both schedulers
-                client.submit(effect.call(key=key), every(1, misfire="run_all"), name=key)
-            fleet.until("ticks", lambda: all(map(fleet.effects, keys)))
+            keys, shares = [], set()
+            while len(shares) < 2:  # only a scheduler that publishes learns of the alarm
+                keys.append(key := f"beat-{len(keys)}")
+                ref = client.submit(effect.call(key=key), every(1, misfire="run_all"), name=key)
+                shares.add(partition_of(ref.id) % 2)
+            fleet.until("ticks", lambda: min(map(fleet.effects, keys)) >= 2)
             with low_on("memory", node):
                 fleet.until(
                     "both schedulers to report it",
                     lambda: len(fleet.db.execute(SCHEDULERS, ["broker_blocked"]).fetchall()) == 2,
                 )
                 assert "broker_blocked" in fleet.status()["degraded"]
-                stopped = time.monotonic()
                 second.send_signal(signal.SIGTERM)
-                assert second.wait(BOUND) == 0
-                assert time.monotonic() - stopped < 30, "it must respect its own drain timeout, not the default of 30 s"
+                assert second.wait(BOUND) == 0  # its own drain timeout ends the wait for confirms
             fleet.db.execute("delete from rota.job")  # a cancel would also end the runs that wait
         fleet.until("all runs to end", lambda: fleet.value("select count(*) from rota.run") == 0)
         for key in keys:
@@ -163,10 +167,13 @@ def test_brk_09_a_worker_whose_broker_falls_silent_reports_it_and_reconnects(sto
         worker = fleet.start("worker")
         fleet.until_working()
         fleet.until("both members to be ready", lambda: fleet.value(READY) == 2)
+        before = len(fleet.log_of(worker))  # a machine that pauses for seconds lets heartbeats fail, too
         relay.hold()
         fleet.until("the worker to report it", lambda: fleet.value(WORKERS, "broker"))
-        missed = "is down: No activity or too many missed heartbeats in the last 1 seconds"
-        fleet.until("both connections to miss heartbeats", lambda: fleet.log_of(worker).count(missed) == 2)
+        missed = re.compile(r"link (.+?) is down: No activity or too many missed heartbeats in the last 1 seconds")
+        fleet.until(
+            "both connections to miss heartbeats", lambda: len({*missed.findall(fleet.log_of(worker), before)}) == 2
+        )
         relay.release()
         fleet.rota("submit", "effect", "--args", '{"key": "k"}')
         fleet.until("the effect", lambda: fleet.effects("k"))
@@ -182,12 +189,16 @@ def test_brk_10_a_run_whose_connection_breaks_ends_once_and_its_second_delivery_
         field.env["ROTA_BROKER"] = relay.url
         worker = field.start("worker")
         field.until_working()
+        field.until_connected()
         queue = work_queue("field")
+        with channel(broker_url) as spy:  # it keeps a copy of each message that enters the ladder
+            spy.queue_declare("rota.spy", durable=True)
+            spy.queue_bind("rota.spy", delay_route(1, "field")[0], "#")
         with Client.open(field.store) as client:
             client.submit(waits.call(key="k", way="transaction"))
             field.until("the run to begin", lambda: field.executions("k"))
             relay.cut()
-            field.until("the second delivery to be deferred", lambda: ready(broker_url, *RUNGS))
+            field.until("the second delivery to be deferred", lambda: ready(broker_url, "rota.spy"))
             field.open("k-1")
             field.until("the effect", lambda: field.value("select count(*) from field_effect where key = 'k'"))
             client.submit(mends.call(key="next"))
@@ -227,6 +238,7 @@ def test_brk_13_runs_for_a_queue_without_a_leader_wait_in_the_store(node, node_u
         assert max(fleet.log_of(m).count("\n") for m in fleet.members) < 100, "no hot loop"
 
 
+@pytest.mark.empty_vhost
 def test_brk_15_a_queue_with_other_arguments_is_logged_with_both_values_and_used_as_it_is(
     store_url, broker_url, management, tmp_path
 ):

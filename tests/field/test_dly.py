@@ -25,6 +25,7 @@ from tests.conftest import BOUND
 from tests.field.broker import QUEUE, RUNGS, channel, ready
 from tests.field.conftest import Field
 from tests.integration.conftest import fleet_on
+from tests.waiting import until_async
 
 HELD = "select coalesce(sum((stats->>'held')::int), 0) from rota.member where kind = 'worker' and state = 'live'"
 DUE_KEY = work_topology("demo")[-1].key
@@ -50,9 +51,7 @@ async def test_dly_01_dly_09_delays_do_not_block_each_other_and_messages_keep_th
         for queue in ("a", "b", "c"):
             message = Outgoing(*delay_route(seconds, queue), b"{}", f"{queue} {seconds}")
             assert await publisher.send(message) is Publish.CONFIRMED
-    async with asyncio.timeout(BOUND):
-        while sum(map(len, got.values())) < 6:  # noqa: ASYNC110 - a broker sets no asyncio event
-            await asyncio.sleep(0.05)
+    await until_async(lambda: sum(map(len, got.values())) >= 6)
     assert got == {queue: [f"{queue} 1", f"{queue} 3"] for queue in ("a", "b", "c")}
     assert await asyncio.to_thread(ready, broker_url, *RUNGS) == 3
     await consumer.close()

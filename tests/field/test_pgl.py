@@ -12,6 +12,7 @@ from rota.sched.model.run import End
 
 from tests.conftest import BOUND
 from tests.field.conftest import at_once
+from tests.waiting import until
 
 DEADLOCKS = "select deadlocks from pg_stat_database where datname = current_database()"
 ALIVE = "select count(*) from pg_stat_activity where application_name = 'rota field' and datname = current_database()"
@@ -28,17 +29,17 @@ def test_pgl_01_writers_of_the_same_rows_lock_them_in_one_order(house):
     workers = [house.join("worker") for _ in range(4)]
 
     def work(link, n):
+        dice = random.Random(n)
         for _ in range(10):
-            mine = random.sample(refs, 200)
+            mine = dice.sample(refs, 200)
             begun = link.run(house.store.begin(workers[n], mine)).begun
             back = [End(b.key, b.fence, "release") for b in begun]
-            random.shuffle(back)
+            dice.shuffle(back)
             link.run(house.store.settle(back))
             link.run(house.store.settle([End(key, 1, "release") for key, _ in mine]))
 
     at_once(house, 4, work)
-    while house.sql(ALIVE) != [(0,)]:
-        pass  # the statistics of a session are visible when it ends
+    until(lambda: house.sql(ALIVE) == [(0,)])  # the statistics of a session are visible when it ends
     assert house.sql(DEADLOCKS) == [(0,)]
     assert house.sql("select state, count(*) from rota.run group by state") == [("waiting", 300)]
 

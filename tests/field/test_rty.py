@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-import time
+import re
+from datetime import datetime, timedelta
+from functools import partial
+from itertools import pairwise
 
 import pika
 from rota.sched.broker.rabbitmq import BrokerLink
@@ -10,6 +13,7 @@ from rota.sched.broker.topology import DEAD, PARKED, delay_route, work_queue
 
 from tests.conftest import BOUND
 from tests.field.broker import QUEUE, QUEUES, RUNGS, channel, ready
+from tests.waiting import until
 
 RETURNS = 25
 
@@ -39,20 +43,16 @@ async def test_rty_05_no_queue_drops_or_moves_a_message_that_is_returned_many_ti
 
 def give_back(connection: pika.BlockingConnection, queue: str) -> None:
     """Takes a queue's message RETURNS times. It rejects the message and closes the channel in turn."""
-    end = time.monotonic() + BOUND
-    returned = 0
-    while returned < RETURNS:
-        assert time.monotonic() < end, f"{queue} has lost its message after {returned} returns"
-        taking = connection.channel()
-        method, *_ = taking.basic_get(queue)
-        if method is not None:
-            returned += 1
-            if returned % 2:
+    for returned in range(RETURNS):
+        with connection.channel() as taking:
+            take = partial(taking.basic_get, queue)
+            if queue in RUNGS[-4:]:
+                if (method := take()[0]) is None:
+                    return  # it has expired
+            else:
+                method = until(lambda take=take: take()[0], f"the message of {queue} after {returned} returns")
+            if returned % 2 == 0:
                 taking.basic_reject(method.delivery_tag, requeue=True)
-        elif queue in RUNGS[-4:]:
-            taking.close()
-            return  # it has expired
-        taking.close()
 
 
 def test_rty_07_an_unusable_message_that_cannot_be_parked_is_redelivered_once_a_second(fleet):
@@ -64,11 +64,8 @@ def test_rty_07_an_unusable_message_that_cannot_be_parked_is_redelivered_once_a_
     with channel(fleet.env["ROTA_BROKER"]) as admin:
         admin.queue_unbind(PARKED, PARKED, "")
         admin.basic_publish("", QUEUE, b"what?")
-        fleet.until("the message to arrive", lambda: tries(fleet, worker))
-        since = time.monotonic()
-        fleet.until("the message to be redelivered", lambda: tries(fleet, worker) >= 4)
-        assert time.monotonic() - since > 2
-        assert tries(fleet, worker) < 6 + 2 * (time.monotonic() - since)
+        fleet.until("the message to be redelivered", lambda: len(tries(fleet, worker)) >= 4)
+        assert min(b - a for a, b in pairwise(tries(fleet, worker))) > timedelta(seconds=0.9)
         admin.queue_bind(PARKED, PARKED, "")
     fleet.until("the message to be parked", lambda: ready(fleet.env["ROTA_BROKER"], PARKED) == 1)
     assert ready(fleet.env["ROTA_BROKER"]) == 0
@@ -80,4 +77,6 @@ def test_rty_07_an_unusable_message_that_cannot_be_parked_is_redelivered_once_a_
 
 
 def tries(fleet, worker):
-    return fleet.log_of(worker).count(f"parked a message from {QUEUE}")
+    """The times at which the worker has tried to park a message."""
+    found = re.findall(rf"^at=(\S+) .*parked a message from {QUEUE}", fleet.log_of(worker), re.MULTILINE)
+    return [datetime.fromisoformat(at) for at in found]

@@ -18,10 +18,11 @@ def test_rty_01_rty_02_the_delay_is_capped_without_overflow_and_the_run_stays_va
     policy = Retry(attempts=2000, base=5, cap="1h")
     seconds = policy.delay(attempt, 1 - 2**-53)
     assert 3599 < seconds <= 3600
+    before = house.now()
     assert house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=seconds)])) == {}
     standing = house.standing(begun.key)
     assert standing.state == "retrying"
-    assert 3590 < standing.seconds <= 3600
+    assert 3599 - (house.now() - before).total_seconds() < standing.seconds <= 3600
 
 
 def test_rty_08_a_retry_waits_for_its_own_delay_and_not_for_the_jobs_delay_again(field):

@@ -162,14 +162,14 @@ def test_sgl_12_schedulers_that_poll_too_early_and_too_often_get_each_tick_once(
         return now > end and (now > bound or house.sql(least) == [(50,)])
 
     def work(link, n):
-        scheduler, worker = members[n]
+        (scheduler, worker), dice = members[n], random.Random(n)
         while not over():
             link.run(house.store.claim(scheduler, (), 100))
             dispatches = link.run(house.store.fire(scheduler, 100)).dispatches
             refs = [(RunKey(d.job_id, d.scheduled_for), d.dispatch) for d in dispatches]
             begun = link.run(house.store.begin(worker, refs)).begun if refs else []
             link.run(house.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
-            time.sleep(random.uniform(0, 0.02))
+            time.sleep(dice.uniform(0, 0.02))
 
     at_once(house, 2, work)
     for job in jobs:

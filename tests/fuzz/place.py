@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,6 +16,7 @@ from psycopg import sql
 from servers import NotReady, Services
 from servers.databases import create_database, drop_database
 from servers.management import Management
+from servers.process import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -48,11 +48,8 @@ class Place:
         for kind in KINDS:
             self.members.start(kind)
         ready = "select exists(select from rota.handler) and exists(select from rota.member where kind = 'scheduler' and state = 'live')"
-        end = time.monotonic() + START
-        while not (self.value(ready) and self._connected()):
-            if time.monotonic() > end:
-                raise NotReady(f"the members did not start within {START:.0f} s: see {self.logs}")
-            time.sleep(0.1)
+        if not wait_until(lambda: self.value(ready) and self._connected(), START):
+            raise NotReady(f"the members did not start within {START:.0f} s: see {self.logs}")
 
     def _connected(self) -> bool:
         """Whether both connections of each member are up. Before that, the exchange for commands may be missing."""

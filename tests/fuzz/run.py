@@ -40,6 +40,7 @@ from place import Place, open_place  # noqa: E402
 from rows_door import RowsDoor  # noqa: E402
 from servers import signals  # noqa: E402
 from servers.errors import ServerError  # noqa: E402
+from servers.process import wait_until  # noqa: E402
 from settings_door import SettingsDoor  # noqa: E402
 from valid_work import Load  # noqa: E402
 from wire import Wire  # noqa: E402
@@ -104,7 +105,7 @@ class Run:
                 load.phase = "hostile"
                 self._attack(doors)
                 load.stop()
-            settled = valid.until(lambda: load.done() and commands.answered, SETTLE)
+            settled = wait_until(lambda: load.done() and commands.answered, SETTLE)
             if not settled:
                 self.faults[f"some jobs or commands were not finished after {SETTLE:.0f} s"] += 1
             for target, kind, fault in commands.check():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import threading
-import time
 from queue import Empty, SimpleQueue
 from typing import Any
 from urllib.parse import urlsplit
@@ -32,15 +31,6 @@ class Wire:
     def publish(self, exchange: str, key: str, body: bytes, **properties: Any) -> None:
         """Queue a message for publishing. Thread-safe."""
         self._out.put((exchange, key, body, properties))
-
-    def until(self, done: Any, seconds: float) -> bool:
-        """Wait up to `seconds` for a condition and return whether it was met."""
-        end = time.monotonic() + seconds
-        while not done():
-            if time.monotonic() > end:
-                return False
-            time.sleep(0.05)
-        return True
 
     def close(self) -> None:
         """Publish the remaining messages and close the connection."""

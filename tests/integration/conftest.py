@@ -5,9 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import subprocess
-import sys
-import time
 import zlib
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -17,15 +14,16 @@ import psycopg
 import pytest
 from rota import Client
 
-from tests import trust
+from tests import forks, trust
 from tests.conftest import BOUND, NEXT
+from tests.forks import ROTA
 from tests.store.conftest import house  # noqa: F401 - a fixture
+from tests.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 COMPOSE = Path(__file__).resolve().parents[2] / "compose"
-ROTA = str(Path(sys.executable).parent / "rota")
 BACKDATE = """
 update rota.member set beat_at = beat_at - interval '1 day'
 where pid = any(%s) and state = 'live' and beat_at > clock_timestamp() - interval '12 hours'
@@ -62,7 +60,7 @@ class Fleet:
             "ROTA_BEAT": "1",
             "PYTHONPATH": str(COMPOSE),
         }
-        self.members: list[subprocess.Popen[bytes]] = []
+        self.members: list[forks.Process] = []
         self._log_paths: dict[int, Path] = {}
         # The administrator is named like Rota's schema, and would create the tables of handlers there.
         self.db = psycopg.connect(store, autocommit=True, options="-c search_path=public")
@@ -75,10 +73,10 @@ class Fleet:
             return self.env
         return {**self.env, "ROTA_STORE": trust.as_role("owner" if kind == "scheduler" else "worker", self.store)}
 
-    def start(self, kind: str, *options: str) -> subprocess.Popen[bytes]:
+    def start(self, kind: str, *options: str) -> forks.Process:
         path, env = self.logs / f"{kind}-{len(self.members)}.log", self.env_of(kind)
         with path.open("wb") as log:
-            member = subprocess.Popen([*self._program_of(kind), kind, *options], env=env, stdout=log, stderr=log)
+            member = forks.start([*self._program_of(kind), kind, *options], env, log, log)
         self.members.append(member)
         self._log_paths[member.pid] = path
         return member
@@ -94,16 +92,16 @@ class Fleet:
         earlier = sum(kind in member.args for member in self.members)
         return (NEXT,) if (test + earlier + (kind == "worker")) % 2 else self.program
 
-    def log_of(self, member: subprocess.Popen[bytes]) -> str:
+    def log_of(self, member: forks.Process) -> str:
         """The log of a member."""
         return self._log_paths[member.pid].read_text(errors="replace")
 
-    def freeze(self, member: subprocess.Popen[bytes]) -> None:
+    def freeze(self, member: forks.Process) -> None:
         """Freezes a member until it has been declared dead."""
         member.send_signal(signal.SIGSTOP)
         self.until_dead(member)
 
-    def until_dead(self, member: subprocess.Popen[bytes]) -> None:
+    def until_dead(self, member: forks.Process) -> None:
         """Waits until a member that sends no heartbeats has been declared dead."""
         mine = "select count(*) from rota.member where pid = %s and state = 'live'"
         self.until(
@@ -121,7 +119,7 @@ class Fleet:
                 self._backdate(gone)
 
     def rota(self, *args: str, code: int = 0) -> str:
-        done = subprocess.run([*self.program, *args], env=self.env, capture_output=True, text=True, check=False)
+        done = forks.run([*self.program, *args], self.env)
         assert done.returncode == code, f"{args}: {done.returncode}, {done.stdout} {done.stderr}"
         return done.stdout if code == 0 else done.stderr
 
@@ -132,9 +130,7 @@ class Fleet:
 
     def doctor(self, *options: str) -> tuple[int, dict[str, Any]]:
         """The exit code of `rota doctor`, and its checks by name."""
-        done = subprocess.run(
-            [ROTA, "doctor", "--json", *options], env=self.env, capture_output=True, text=True, check=False
-        )
+        done = forks.run([ROTA, "doctor", "--json", *options], self.env)
         checks = [json.loads(line) for line in done.stdout.splitlines()]
         return done.returncode, {check["name"]: check for check in checks}
 
@@ -143,13 +139,8 @@ class Fleet:
         return row[0] if row else None
 
     def until(self, event: str, done: Callable[[], Any], bound: float = BOUND) -> Any:
-        """Waits until `done()` returns a true value, and returns that value."""
-        end = time.monotonic() + bound
-        while not (found := done()):
-            self._backdate_lost_members()
-            assert time.monotonic() < end, f"gave up after waiting {bound} s for {event}: {self.tail()}"
-            time.sleep(0.05)
-        return found
+        """Calls `until`, and meanwhile lets members without a process be found dead."""
+        return until(lambda: done() or self._backdate_lost_members(), event, report=self.tail, bound=bound)
 
     def until_working(self) -> None:
         self.until("a handler to be announced", lambda: self.value("select count(*) from rota.handler"))
@@ -165,7 +156,7 @@ class Fleet:
                 "the broker connections", lambda member=member: self.log_of(member).count('message="broker link') >= 2
             )
 
-    def keep_house(self) -> subprocess.Popen[bytes]:
+    def keep_house(self) -> forks.Process:
         """Starts a scheduler that runs housekeeping at once, because the last round seems to be long ago."""
         self.until(
             "the first round of housekeeping", lambda: self.value("select told from rota.duty where name = 'retention'")
@@ -176,7 +167,7 @@ class Fleet:
     def effects(self, key: str) -> int:
         return int(self.value("select count(*) from demo_effect where key = %s", key))
 
-    def running_on(self, member: subprocess.Popen[bytes]) -> int:
+    def running_on(self, member: forks.Process) -> int:
         return int(
             self.value(
                 "select count(*) from rota.run r join rota.member m on m.id = r.owner where m.pid = %s", member.pid

@@ -5,7 +5,6 @@ import os
 import re
 import signal
 import subprocess
-import time
 from contextlib import closing
 
 import psycopg
@@ -21,6 +20,7 @@ from typer.testing import CliRunner
 from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
 from tests.integration.terminal import Terminal
+from tests.waiting import until
 
 SCHEMA = {"type": "object", "properties": {"n": {"type": "integer"}}, "required": ["n"], "additionalProperties": False}
 
@@ -351,10 +351,7 @@ def test_a_redrive_on_a_terminal_shows_its_progress_and_the_final_count(rota, de
     dead(600)
     with closing(Terminal(dict(os.environ), "redrive", "--all", "--store", store_url)) as terminal:
         assert terminal.process.wait(BOUND) == 0
-        end = time.monotonic() + BOUND
-        while b"600 runs redriven" not in terminal.drawn:
-            assert time.monotonic() < end, terminal.drawn
-            time.sleep(0.01)
+        until(lambda: b"600 runs redriven" in terminal.drawn, report=lambda: terminal.drawn)
     assert b"dead runs" in terminal.drawn
     assert b"600/600" in terminal.drawn
 

@@ -11,10 +11,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import psycopg
+import pytest
 from servers import process
 
 from tests import trust
 from tests.conftest import BOUND, create_roles, grant_rights
+
+pytestmark = pytest.mark.empty_vhost
 
 ROOT = Path(__file__).resolve().parents[2]
 COMPOSE = ROOT / "compose"

@@ -6,8 +6,8 @@ import os
 import signal
 import sqlite3
 import subprocess
-import time
 from contextlib import closing
+from functools import partial
 
 import pika
 import pytest
@@ -16,8 +16,14 @@ from rota.sched.base.errors import RotaError
 from rota.sched.model.job import Call
 
 from tests.conftest import BOUND, ROOT
+from tests.waiting import until
+
+pytestmark = pytest.mark.empty_vhost
 
 APP = """
+import os
+import time
+
 import sqlalchemy as sa
 from rota import App, Context, Snooze
 
@@ -26,6 +32,8 @@ app = App("shop")
 
 @app.handler
 def write(ctx: Context, key: int) -> str:
+    while key >= 990 and not os.path.exists("killed"):
+        time.sleep(0.02)
     with ctx.transaction() as connection:
         connection.execute(sa.text("create table if not exists effect (key integer)"))
         connection.execute(sa.text("insert into effect values (:key)"), {"key": key})
@@ -47,6 +55,7 @@ class Dev:
         self.folder = folder
         self.url = env.get("ROTA_STORE", f"sqlite:///{folder}/.rota/dev.db")
         self.env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")} | env
+        self.until = partial(until, report=(folder / "log").read_text)
         self.write("one")
         self.start()
 
@@ -57,12 +66,6 @@ class Dev:
         with (self.folder / "log").open("ab") as log:
             command = [str(ROOT / ".venv/bin/rota"), "dev", "shop.py"]
             self.process = subprocess.Popen(command, cwd=self.folder, env=self.env, stdout=log, stderr=log)
-
-    def until(self, condition):
-        end = time.monotonic() + BOUND
-        while not condition():
-            assert time.monotonic() < end, (self.folder / "log").read_text()
-            time.sleep(0.05)
 
     def logged(self, text):
         return text in (self.folder / "log").read_text()
@@ -124,6 +127,7 @@ def test_each_of_a_thousand_jobs_ends_once_although_the_process_is_killed(dev):
     dev.process.kill()
     dev.process.wait()
     assert dev.value("select count(*) from rota_run where state = 'succeeded'") < 1000
+    (dev.folder / "killed").touch()  # the last jobs wait for this file
     dev.start()
     dev.until(lambda: dev.value("select count(*) from rota_run where state = 'succeeded'") == 1000)
     assert dev.value("select count(*) from effect") == dev.value("select count(distinct key) from effect") == 1000
@@ -140,7 +144,8 @@ def test_it_restarts_when_the_code_changes_and_waits_while_it_is_broken(dev):
 
 
 def test_a_change_while_the_app_loads_is_seen(dev):
-    (dev.folder / "shop.py").write_text("import time\nprint('loading', flush=True)\ntime.sleep(2)\n", encoding="utf-8")
+    slow = "import pathlib\nprint('loading', flush=True)\nwhile 'App' + '(' not in pathlib.Path(__file__).read_text(): pass\n"
+    (dev.folder / "shop.py").write_text(slow, encoding="utf-8")  # it loads until the next version is there
     dev.until(lambda: dev.logged("loading"))
     dev.write("two")
     dev.until(lambda: (dev.folder / "log").read_text().count("restarting") == 2)

@@ -8,7 +8,6 @@ import shutil
 import subprocess
 import sys
 import threading
-import time
 from collections import Counter
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -25,9 +24,12 @@ from sqlalchemy.orm import Session
 from tests import trust
 from tests.conftest import BOUND, ROOT
 from tests.integration.conftest import ROTA
+from tests.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+pytestmark = pytest.mark.empty_vhost
 
 EXAMPLE = ROOT / "docs" / "examples" / "shop"
 
@@ -82,16 +84,14 @@ def members(tmp_path, monkeypatch, partners):
         started.append(process)
         return process
 
-    def until(condition: Callable[[], Any]) -> Any:
-        end = time.monotonic() + BOUND
-        while True:
-            with suppress(RotaError):  # `rota dev` may still be creating its store
-                if found := condition():
-                    return found
-            assert time.monotonic() < end, (tmp_path / "log").read_text(errors="replace")[-4000:]
-            time.sleep(0.1)
+    def answer(condition: Callable[[], Any]) -> Any:
+        with suppress(RotaError):  # `rota dev` may still be creating its store
+            return condition()
 
-    start.folder, start.until = folder, until
+    def tail() -> str:
+        return (tmp_path / "log").read_text(errors="replace")[-4000:]
+
+    start.folder, start.until = folder, lambda condition: until(lambda: answer(condition), report=tail)
     yield start
     for process in started:
         process.kill()

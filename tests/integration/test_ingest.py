@@ -1,6 +1,5 @@
 """Commands over AMQP: a service without Rota's code publishes them, and a scheduler executes them."""
 
-import asyncio
 import contextlib
 import json
 from urllib.parse import urlsplit
@@ -24,6 +23,7 @@ from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once
 
 from tests.conftest import BOUND
+from tests.waiting import until_async
 
 SCHEMA = {
     "type": "object",
@@ -64,19 +64,8 @@ class Service:
         self.connection.close()
 
 
-async def until(look, what):
-    """Waits until `look` returns a true value, and returns that value."""
-    async with asyncio.timeout(BOUND):
-        while True:
-            found = await asyncio.to_thread(look)
-            if found:
-                return found
-            await asyncio.sleep(0.02)
-    raise AssertionError(what)
-
-
 async def answer(service):
-    properties, body = await until(lambda: service.get(service.answers), "an answer")
+    properties, body = await until_async(lambda: service.get(service.answers), "an answer")
     return properties.correlation_id, json.loads(body)
 
 
@@ -130,7 +119,7 @@ def submit(to="a@b", **more):
 
 
 async def parked(service):
-    properties, body = await until(lambda: service.get("rota.parked"), "a parked message")
+    properties, body = await until_async(lambda: service.get("rota.parked"), "a parked message")
     return properties, body
 
 
@@ -165,7 +154,7 @@ async def test_direct_reply_to_is_answered(store, store_url, broker_url, service
             "amq.rabbitmq.reply-to", lambda *delivered: answers.append(json.loads(delivered[3])), auto_ack=True
         )
         service.publish(submit(), message_id="m1", reply_to="amq.rabbitmq.reply-to")
-        await until(lambda: service.connection.process_data_events(0) or answers, "an answer")
+        await until_async(lambda: service.connection.process_data_events(0) or answers, "an answer")
     assert answers[0]["ok"]
 
 
@@ -191,7 +180,7 @@ async def test_an_invalid_command_is_answered_or_parked_and_does_not_affect_othe
         assert correlation == "c"
         assert given["error"]["code"] == code
         assert message in given["error"]["message"]
-        await until(lambda: len(rows(store_url, "select 1 from rota.job")) == 2, "the other commands")
+        await until_async(lambda: len(rows(store_url, "select 1 from rota.job")) == 2, "the other commands")
         assert service.get("rota.parked") is None  # its sender got an answer
         service.publish(body, **{"message_id": "bad", "reply": False, **properties})
         left, text = await parked(service)
@@ -289,7 +278,7 @@ async def test_each_hostile_command_is_rejected_and_the_others_are_answered(stor
         }
         for _ in HOSTILE:
             assert (await parked(service))[0].headers["x-rota-error"]
-        await until(lambda: consumer.held == 0, "all to be settled")
+        await until_async(lambda: consumer.held == 0, "all to be settled")
         assert ingest.received == 3 * len(HOSTILE) + 1  # each was delivered once
 
 
@@ -343,14 +332,14 @@ async def test_an_answer_to_a_deleted_queue_does_not_affect_other_commands(store
         service.publish(submit(), message_id="m1", reply_to="amq.gen-gone")
         service.publish(submit(), message_id="m2")
         assert (await answer(service))[1]["ok"]
-        await until(lambda: consumer.held == 0, "both acked")
+        await until_async(lambda: consumer.held == 0, "both acked")
 
 
 async def test_a_burst_with_repeated_keys_stores_one_job_for_each_key(store, store_url, broker_url, service):
     async with scheduler(store_url, broker_url) as (ingest, _, consumer):
         for n in range(300):
             service.publish(submit(), message_id=f"m{n % 100}", reply=False)
-        await until(lambda: ingest.received == 300 and consumer.held == 0, "all settled")
+        await until_async(lambda: ingest.received == 300 and consumer.held == 0, "all settled")
         assert rows(store_url, "select count(*) from rota.job") == [(100,)]
 
 
@@ -525,7 +514,7 @@ async def test_a_run_is_dispatched_again_if_the_broker_dead_lettered_its_message
         dead_letter(
             service, encode(d) if d.dispatch > 0 else encode(d).replace(b'"dispatch":0', b'"dispatch":999'), reason
         )
-        await until(lambda: collector.received == 1 and consumer.held == 0, "settled")
+        await until_async(lambda: collector.received == 1 and consumer.held == 0, "settled")
         assert rows(store_url, rows_ready) == [(ready,)]
 
 
@@ -533,7 +522,7 @@ async def test_each_run_of_a_dead_lettered_bundle_is_dispatched_again(store, sto
     d = await a_waiting_run(store, store_url)
     async with scheduler(store_url, broker_url) as (_, collector, consumer):
         dead_letter(service, encode(d._replace(dispatch=d.dispatch + 1), d), "expired")
-        await until(lambda: collector.received == 1 and consumer.held == 0, "settled")
+        await until_async(lambda: collector.received == 1 and consumer.held == 0, "settled")
         assert rows(store_url, "select count(*) from rota.run where ready_at is not null") == [(1,)]
 
 

@@ -10,6 +10,7 @@ import sys
 import time
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from rota import Client
@@ -23,6 +24,7 @@ from rota.workers.isolated import CannotStart, Isolated, ProcessDied
 
 from tests.conftest import BOUND
 from tests.integration.conftest import COMPOSE, Fleet, alive
+from tests.waiting import until, until_async
 
 HERE = Path(__file__).parent
 sys.path.insert(0, str(HERE))  # for isolated_app, here and in the processes
@@ -61,8 +63,7 @@ async def result(found, name, /, **args):
 
 async def pids_in(path):
     """Waits for the process ids that a handler writes to a file."""
-    while not path.exists() or not path.read_text():  # noqa: ASYNC110 - waits for another process
-        await asyncio.sleep(0.01)
+    await until_async(lambda: path.exists() and path.read_text())
     return [int(pid) for pid in path.read_text().split()]
 
 
@@ -72,10 +73,7 @@ def gone(*pids):
 
 def end_soon(*pids):
     """Whether the processes end within a moment. A signal does not reach all processes of a group at the same time."""
-    end = time.monotonic() + BOUND
-    while not gone(*pids) and time.monotonic() < end:
-        time.sleep(0.01)
-    return gone(*pids)
+    return until(lambda: gone(*pids), f"the end of {pids}")
 
 
 async def test_a_process_returns_a_value_and_runs_the_next_attempt_in_its_main_thread():
@@ -100,8 +98,7 @@ async def test_an_idle_process_ends_after_a_while(monkeypatch):
     monkeypatch.setattr(isolated, "IDLE_SECONDS", 0.1)
     async with pool() as found:
         pid = (await result(found, "where"))["pid"]
-        while not gone(pid):  # noqa: ASYNC110 - waits for another process
-            await asyncio.sleep(0.01)
+        await until_async(lambda: gone(pid))
         assert (await result(found, "where"))["pid"] != pid
 
 
@@ -109,8 +106,7 @@ async def test_a_process_that_is_killed_while_idle_costs_no_attempt():
     async with pool() as found:
         pid = (await result(found, "where"))["pid"]
         os.kill(pid, signal.SIGKILL)
-        while not gone(pid):  # noqa: ASYNC110 - waits for another process
-            await asyncio.sleep(0.01)
+        await until_async(lambda: gone(pid))
         assert (await result(found, "where"))["pid"] != pid
 
 
@@ -233,17 +229,17 @@ async def test_the_error_for_a_dead_process_says_how_it_died(way, text, exitcode
 async def test_an_app_that_cannot_be_loaded_fails_the_attempt_and_delays_the_next_start(
     tmp_path, monkeypatch, module, text
 ):
-    began = time.monotonic()
     (tmp_path / "broken_app.py").write_text(module)
     monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
     async with pool(app="broken_app:app") as found:
+        found._backoff = backoff = Mock(pause=Mock(return_value=0.01))
         if "within 2 s" in text:
             monkeypatch.setattr(isolated, "START_SECONDS", 2.0)
         with pytest.raises(CannotStart) as caught:
             await found.run(attempt_of("echo", value=1))
         monkeypatch.setattr(isolated, "START_SECONDS", 60.0)
         assert text in str(caught.value)
-        assert time.monotonic() - began > 0.25
+        backoff.pause.assert_called_once()
         (tmp_path / "broken_app.py").write_text("from isolated_app import app")
         assert await result(found, "echo", value=1) == 1
 

@@ -122,19 +122,16 @@ def test_a_schedule_ticks_without_gaps(fleet):
     assert [round((b - a).total_seconds(), 3) for a, b in itertools.pairwise(ticks)] == [1.0] * (len(ticks) - 1)
 
 
-def test_the_first_job_of_a_new_queue_does_not_wait_for_a_sweep(fleet):
-    """Five queues in a row, because a slow machine may delay one or two. A wait for a sweep (5 s) would delay all of them."""
-    with Client.open(fleet.store) as client:
+def test_the_first_job_of_a_new_queue_does_not_wait_for_a_sweep(store_url, broker_url, tmp_path):
+    """The scheduler sweeps at its start, and then not for an hour."""
+    with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
+        fleet.start("worker")
+        fleet.env |= {"ROTA_BEAT": "1h", "ROTA_LEASE": "4h"}
+        fleet.start("scheduler")
+        fleet.until_working()
         for n in range(5):
-            ref = client.submit(effect.call(key=f"k{n}"), queue=f"new-{n}")
-            fleet.until(
-                "the claim", lambda job=ref.id: fleet.value("select count(*) from rota.run where job_id = %s", job)
-            )
-    claims = "select claimed_at, due_at from rota.run union all select claimed_at, due_at from rota.history"
-    rows = fleet.db.execute(f"select extract(epoch from claimed_at - due_at)::float8 from ({claims}) x").fetchall()
-    waited = sorted(seconds for (seconds,) in rows)
-    assert len(waited) == 5
-    assert waited[2] < 2.5, f"five new queues took {waited} s"
+            job = client.submit(effect.call(key=f"k{n}"), queue=f"new-{n}").id
+            fleet.until("the claim", lambda job=job: not fleet.value("select 1 from rota.job where id = %s", job))
 
 
 def test_a_service_can_submit_over_plain_amqp(fleet, make_user):

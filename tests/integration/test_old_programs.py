@@ -20,6 +20,8 @@ from tests import trust
 from tests.integration.conftest import fleet_on
 from tests.waiting import BOUND, until_async
 
+pytestmark = pytest.mark.empty_vhost
+
 OLD_ARGUMENTS = {
     "x-queue-type": "quorum",
     "x-delivery-limit": 1_000_000,

@@ -1,7 +1,6 @@
 """Every way in which a run can end, on real servers. Each leaves the right row, reason and attempts, and no message."""
 
 import re
-import time
 from contextlib import closing
 from pathlib import Path
 
@@ -244,13 +243,13 @@ def until_set_ready(outcomes, channel, name):
     """Returns the message to the queue `tried` until it exceeds the delivery limit."""
     first = outcomes.dispatch(name).dispatch
     ready = "select dispatch > %s or ready_at is not null from rota.run where job_id = %s"
-    end = time.monotonic() + BOUND
-    while not outcomes.value(ready, first, outcomes.ids[name]):
-        assert time.monotonic() < end, outcomes.tail()
+
+    def give_back():
         method, *_ = channel.basic_get("rota.q.tried")
         if method:
             channel.basic_reject(method.delivery_tag, requeue=True)
-        channel.connection.sleep(0.05)
+
+    outcomes.until("the delivery limit", lambda: outcomes.value(ready, first, outcomes.ids[name]) or give_back())
 
 
 def test_a_run_survives_the_delivery_limit_of_its_queue(outcomes, management, broker_url):

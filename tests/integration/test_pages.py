@@ -41,9 +41,12 @@ from sqlalchemy import text
 from tests import trust
 from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
+from tests.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+pytestmark = pytest.mark.empty_vhost
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -173,10 +176,7 @@ def test_every_code_block_runs(page, folder, monkeypatch, request):
                 check(language, code, where)
                 continue
             if note == "until":
-                end = time.monotonic() + BOUND
-                while shell.run(text):
-                    assert time.monotonic() < end, f"{where}: `{text}` never succeeded\n{shell.output()}"
-                    time.sleep(0.2)
+                until(lambda text=text: shell.run(text) == 0, f"`{text}` ({where})", report=shell.output)
             if language == "json":
                 json.loads(code)
             elif language == "sh":

@@ -19,7 +19,8 @@ from typer.testing import CliRunner
 
 from tests.conftest import BOUND
 from tests.field.broker import QUEUE, channel, ready
-from tests.integration.test_ingest import rows, scheduler, service, until  # noqa: F401 - a fixture
+from tests.integration.test_ingest import rows, scheduler, service  # noqa: F401 - a fixture
+from tests.waiting import until_async
 
 
 @pytest.fixture
@@ -57,12 +58,12 @@ async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker
     async with scheduler(store_url, broker_url) as (_, _, consumer):
         assert await rota("list") == "nothing is parked\n"
         service.publish({"handler": "later"}, message_id="m1", app_id="shop", reply=False)
-        await until(lambda: ready(broker_url, PARKED) == 1, "the first to be parked")
+        await until_async(lambda: ready(broker_url, PARKED) == 1, "the first to be parked")
         service.publish(b"secret", message_id="m2", reply=False)
-        await until(lambda: ready(broker_url, PARKED) == 2, "both to be parked")
+        await until_async(lambda: ready(broker_url, PARKED) == 2, "both to be parked")
         service.channel.basic_publish("rota.submit", "job.sumbit", b"{}")
         service.channel.basic_publish(*delay_route(1, "gone"), b"{}", pika.BasicProperties(message_id="77"))
-        await until(lambda: ready(broker_url, PARKED) == 4, "all to be parked")
+        await until_async(lambda: ready(broker_url, PARKED) == 4, "all to be parked")
 
         one, _, three, four = await rota("list", "--json")
         assert one["parked_at"]
@@ -79,14 +80,14 @@ async def test_parked_messages_are_listed_replayed_and_dropped(store_url, broker
         open_link.run(open_store(store_url).announce([HandlerRow("later", "shop", "mail", {})], []))
         open_link.close()
         assert await rota("replay", "m1") == "m1: replayed\n"
-        await until(
+        await until_async(
             lambda: rows(store_url, "select scope, key from rota.key") == [(f"{service.user}/shop", "m1")], "the job"
         )
         assert "no such message is parked" in await rota("replay", "m1", code=1)
         assert "start a worker" in await rota("replay", "77", code=1)
         assert await rota("drop", "--reason", "JSON", "--json") == [{"id": "m2", "done": "dropped"}]
         assert [row["id"] for row in await rota("list", "--json")] == [three["id"], "77"]
-        await until(lambda: consumer.held == 0, "all to be settled")
+        await until_async(lambda: consumer.held == 0, "all to be settled")
         assert (await rota("drop", "--all")).count("dropped") == 2
         assert await rota("drop", "--all") == "no parked message matches\n"
         assert await rota("list", "--json") == []
@@ -103,7 +104,7 @@ async def test_an_interrupted_replay_loses_no_message(broker_url):
         for n in range(3):
             headers = {"x-rota-queue": work_queue("mail")}
             publishing.basic_publish(PARKED, "", b"{}", pika.BasicProperties(message_id=str(n), headers=headers))
-    await until(lambda: ready(broker_url, PARKED) == 3, "the messages")
+    await until_async(lambda: ready(broker_url, PARKED) == 3, "the messages")
     async with aclosing(parked(publisher)) as messages:
         first, remove = await anext(messages)
         await replay(publisher, first)
@@ -111,7 +112,7 @@ async def test_an_interrupted_replay_loses_no_message(broker_url):
         second, _ = await anext(messages)
         await replay(publisher, second)
     await publisher.close()
-    await until(lambda: ready(broker_url, PARKED) == 2, "the others to be back")
+    await until_async(lambda: ready(broker_url, PARKED) == 2, "the others to be back")
     with channel(broker_url) as taking:
         got = [taking.basic_get(work_queue("mail"))[1] for _ in range(2)]
         assert [(each.message_id, "x-death" in (each.headers or {})) for each in got] == [("0", False), ("1", False)]

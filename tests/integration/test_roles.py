@@ -1,12 +1,12 @@
 """The documented Postgres roles can do what the page on permissions says, and no more."""
 
-import subprocess
+import os
 
 import psycopg
 import pytest
 from rota import App, Client
 
-from tests import trust
+from tests import forks, trust
 from tests.integration.conftest import ROTA
 
 app = App("mail")
@@ -21,8 +21,7 @@ def rota(store_url):
     """Runs a command with the rights of a role, and returns its exit code."""
 
     def run(role, *words):
-        env = {"ROTA_STORE": trust.as_role(role, store_url)}
-        return subprocess.run([ROTA, *words], env=env, capture_output=True, check=False).returncode
+        return forks.run([ROTA, *words], {**os.environ, "ROTA_STORE": trust.as_role(role, store_url)}).returncode
 
     return run
 

@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
+import psycopg
 import pytest
-from rota import App, Cancel, Client, Context, Retry, Snooze, after
+from rota import App, Cancel, Client, Context, Retry, Snooze
 from rota.sched.member.settings import Settings
 from rota.sched.scheduler.service import Scheduler
 from rota.workers.service import Worker
 
-from tests.conftest import BOUND
+from tests.waiting import until_async
 
 app = App("states")
-HOLD = 0.3
-"""Each attempt takes this many seconds, so that a look at the store finds it running."""
 
 
-@app.handler(retry=Retry(attempts=3, base=2))
+@app.handler(retry=Retry(attempts=3, base=1, cap=1))
 def step(ctx: Context, fate: str) -> None:
-    time.sleep(HOLD)
     if fate == "dead" or (fate == "retry" and ctx.attempt < 3):
         raise ConnectionError(fate)
     if fate == "cancel":
@@ -30,29 +27,26 @@ def step(ctx: Context, fate: str) -> None:
         raise Snooze(1)
 
 
-SEEN = {
-    "fine": ["scheduled", "running", "succeeded"],
-    "retry": ["scheduled", "running", "retrying", "running", "retrying", "running", "succeeded"],
-    "snooze": ["scheduled", "running", "retrying", "running", "succeeded"],
-    "dead": ["scheduled", "running", "retrying", "running", "retrying", "running", "dead"],
-    "cancel": ["scheduled", "running", "cancelled"],
+STATES = {
+    "fine": ["waiting", "running", "succeeded"],
+    "retry": ["waiting", "running", "retrying", "running", "retrying", "running", "succeeded"],
+    "snooze": ["waiting", "running", "retrying", "running", "succeeded"],
+    "dead": ["waiting", "running", "retrying", "running", "retrying", "running", "dead"],
+    "cancel": ["waiting", "running", "cancelled"],
 }
-"""The states of each job, without `waiting`, which can be too short to be seen."""
 
-
-def watch(store: str) -> dict[str, list[str]]:
-    """Submits the jobs, and returns the states that each goes through."""
-    seen: dict[str, list[str]] = {fate: [] for fate in SEEN}
-    with Client.open(store) as client:
-        jobs = {fate: client.submit(step.call(fate=fate), after(0.5)).id for fate in SEEN}
-        end = time.monotonic() + BOUND
-        while any(states[-1:] != SEEN[fate][-1:] for fate, states in seen.items()):
-            assert time.monotonic() < end, seen
-            for fate, job in jobs.items():
-                state = client.get(job).state
-                if state not in {"waiting", *seen[fate][-1:]}:
-                    seen[fate].append(state)
-    return seen
+RECORD = """
+create table public.seen (n serial, fate text, state text);
+create function public.see() returns trigger language plpgsql as $$ begin
+  insert into public.seen (fate, state) values (new.args ->> 'fate', coalesce(to_jsonb(new) ->> tg_argv[0], 'dead'));
+  return null;
+end $$;
+create trigger claimed after insert on rota.run for each row execute function public.see('state');
+create trigger moved after update on rota.run for each row when (old.state <> new.state) execute function public.see('state');
+create trigger ended after insert on rota.history for each row execute function public.see('outcome');
+create trigger died after insert on rota.dead for each row execute function public.see('outcome');
+"""
+"""Lets the store record every state, however short it is."""
 
 
 @pytest.mark.parametrize("broker", ["rabbitmq", "local"])
@@ -60,13 +54,18 @@ def test_a_job_goes_through_the_same_states_with_each_broker(store_url, broker, 
     where = "local:" if broker == "local" else request.getfixturevalue("broker_url")
     settings = Settings(store=store_url, broker=where, app="states:app")
 
-    async def run() -> dict[str, list[str]]:
+    async def run_until(done):
         stop = asyncio.Event()
         members = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), Worker(settings, app))]
         try:
-            return await asyncio.to_thread(watch, store_url)
+            await until_async(done, "all jobs to end")
         finally:
             stop.set()
             await asyncio.gather(*members)
 
-    assert asyncio.run(run()) == SEEN
+    with psycopg.connect(store_url, autocommit=True) as db, Client.open(store_url) as client:
+        db.execute(RECORD)
+        jobs = {fate: client.submit(step.call(fate=fate)).id for fate in STATES}
+        assert {client.get(job).state for job in jobs.values()} == {"scheduled"}
+        asyncio.run(run_until(lambda: all(client.get(job).state == STATES[fate][-1] for fate, job in jobs.items())))
+        assert dict(db.execute("select fate, array_agg(state order by n) from public.seen group by fate")) == STATES

@@ -12,6 +12,8 @@ import psycopg
 import pytest
 from servers import Postgres, RabbitMQ, process
 
+pytestmark = pytest.mark.empty_vhost
+
 
 def test_an_empty_database_has_no_rota_schema(empty_store_url: str) -> None:
     with psycopg.connect(empty_store_url) as connection:

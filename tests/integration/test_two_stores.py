@@ -13,6 +13,8 @@ from tests.conftest import BOUND
 from tests.field.broker import channel
 from tests.integration.conftest import fleet_on
 
+pytestmark = pytest.mark.empty_vhost
+
 
 @pytest.fixture
 def make_fleet(make_database, broker_url, tmp_path):

@@ -17,7 +17,7 @@ from tests import previous, trust
 from tests.conftest import BOUND, ROOT, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
 
-pytestmark = pytest.mark.xdist_group("upgrade")  # one process installs the previous release
+pytestmark = [pytest.mark.empty_vhost, pytest.mark.xdist_group("upgrade")]  # one process installs the previous release
 
 HANDLERS = {"effect": {}, "aeffect": {}, "flaky_effect": {"times": 1}}
 SUCCEEDED = """

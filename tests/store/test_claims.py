@@ -28,6 +28,7 @@ from rota.sched.timing.schedule import Once, Schedule
 
 from tests.conftest import BOUND
 from tests.store.conftest import heard
+from tests.waiting import until_async
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -47,7 +48,6 @@ class Watch:
         self.house = house
         self.url = store_url
         self.found: list[str] = []
-        self.news = asyncio.Event()
         self.returned = 0
         """The number of upcoming messages that the broker returns, after RETURNED_SECONDS."""
 
@@ -56,7 +56,6 @@ class Watch:
 
     def publish(self, message: Any, done: Any) -> None:
         self.found += [work.job_id for work in decode(message.body)]
-        self.news.set()
         loop = asyncio.get_running_loop()
         if self.returned:
             self.returned -= 1
@@ -65,17 +64,12 @@ class Watch:
             loop.call_soon(done, Publish.CONFIRMED)
 
     async def until_found(self, job_id: str, times: int = 1) -> None:
-        async with asyncio.timeout(PATIENCE):
-            while self.found.count(job_id) < times:
-                self.news.clear()
-                await self.news.wait()
+        await until_async(lambda: self.found.count(job_id) >= times, f"the dispatch of {job_id}")
 
     async def until_asleep(self) -> None:
         """Waits until the scheduler sleeps."""
         asleep = "select count(*) from rota.member where wakes_at > clock_timestamp() + interval '1.2 s'"
-        async with asyncio.timeout(PATIENCE):
-            while self.house.sql(asleep) == [(0,)]:  # noqa: ASYNC110 - only the store knows
-                await asyncio.sleep(0.02)
+        await until_async(lambda: self.house.sql(asleep) != [(0,)], "the scheduler to sleep")
 
     async def keep_busy(self, seconds: float) -> None:
         """Submits jobs for a while, so that low watermarks move forward."""
@@ -98,9 +92,7 @@ async def watching(house: Any, store_url: str) -> AsyncIterator[Watch]:
     listening = house.store.listen(dispatcher.wake.set, lambda _: None)
     tasks = [asyncio.ensure_future(listening), asyncio.ensure_future(dispatcher.run(PATIENCE))]
     try:
-        async with asyncio.timeout(PATIENCE):
-            while not house.store.listening:  # noqa: ASYNC110 - there is no event for this attribute
-                await asyncio.sleep(0.01)
+        await until_async(lambda: house.store.listening)
         yield watch
         for task in tasks:
             assert not task.done(), task

@@ -21,7 +21,7 @@ from tests.store.sql import (  # noqa: F401
     test_the_printed_schema_is_a_working_store,
 )
 
-pytestmark = pytest.mark.xdist_group("mariadb")
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("mariadb")]
 
 
 @pytest.fixture(scope="module")

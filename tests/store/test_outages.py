@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from contextlib import closing, contextmanager
 
 import psycopg
@@ -15,6 +14,7 @@ from rota.sched.handlers.app import App
 from rota.sched.store import open_store
 
 from tests.conftest import BOUND
+from tests.waiting import until
 
 app = App("billing")
 
@@ -40,8 +40,7 @@ def standby_missing(url):
         def need(names):
             connection.execute(f"alter system set synchronous_standby_names = '{names}'")
             connection.execute("select pg_reload_conf()")
-            while connection.execute("show synchronous_standby_names").fetchone() != (names,):
-                time.sleep(0.01)
+            until(lambda: connection.execute("show synchronous_standby_names").fetchone() == (names,))
 
         connection.execute("set synchronous_commit = local")
         need("missing")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
@@ -17,9 +16,9 @@ from rota.sched.store.postgres import retention
 from rota.sched.store.postgres.days import make_history
 
 from tests.clock import clock_of
-from tests.conftest import BOUND
 from tests.field.conftest import make_role  # noqa: F401 - a fixture
 from tests.store.conftest import PostgresTestbed
+from tests.waiting import until
 
 DAY = 86_400.0
 KEEP = 14 * DAY
@@ -42,13 +41,6 @@ def again(house, keep=KEEP):
     """Runs the next round, a minute later."""
     house.bed.pass_time(60)
     return house.keep_house(keep)
-
-
-def until(done):
-    end = time.monotonic() + BOUND
-    while not done():
-        assert time.monotonic() < end
-        time.sleep(0.01)
 
 
 def results(house):

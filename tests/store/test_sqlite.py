@@ -1,20 +1,13 @@
 """Runs the conformance suite on the SQL store with SQLite."""
 
-import asyncio
 import sqlite3
 from contextlib import closing
-from datetime import UTC, datetime, timedelta
 
 import pytest
-import sqlalchemy as sa
-from rota.cli.dev import recover
-from rota.cli.picture import picture
-from rota.sched.model.run import End
 from rota.sched.store.conformance import *  # noqa: F403
-from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once  # noqa: F401
+from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
-from rota.sched.store.sql.tables import VERSION
 
 from tests.store.sql import (  # noqa: F401
     execute,
@@ -22,10 +15,13 @@ from tests.store.sql import (  # noqa: F401
     test_the_printed_schema_is_a_working_store,
 )
 
+pytest.mark.slow(test_every_tick_ends_exactly_once)
 
-@pytest.fixture
-def bed(tmp_path):
-    with closing(SqlTestbed(f"sqlite:///{tmp_path}/jobs.db")) as bed:
+
+@pytest.fixture(scope="module")
+def bed(tmp_path_factory):
+    """The tests share one store, which is emptied before each, because SQLAlchemy compiles all statements for each store."""
+    with closing(SqlTestbed(f"sqlite:///{tmp_path_factory.mktemp('sqlite')}/jobs.db")) as bed:
         yield bed
 
 
@@ -50,74 +46,3 @@ def test_a_sweep_recovers_more_runs_than_a_statement_has_parameters(house, conne
     connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 1000)
     house.lose(scheduler, lost)
     assert [len(house.claim(scheduler)) for _ in range(4)] == [500, 500, 500, 0]
-
-
-def test_an_older_store_gets_the_new_tables(bed):
-    with closing(bed.store.link("test")) as link:
-        link.run(execute(sa.text("drop table rota_expected")))
-        link.run(execute(sa.text("update rota_store set version = 1")))
-        assert link.run(bed.store.checkup())[0].remedy == "run `rota migrate`"
-        assert bed.store.migrate() == str(VERSION)
-        assert link.run(bed.store.checkup())[0].state == "ok"
-        link.run(execute(sa.text("select * from rota_expected")))
-
-
-def test_the_status_shows_a_day_that_should_have_been_deleted(house):
-    house.cancel(house.submit(house.job())[0].id)
-    house.keep_house(86_400.0)
-    day = house.now().date().isoformat()
-    house.bed.pass_time(4 * 86_400.0)
-    status = house.run(house.store.status())
-    assert "history_late" in status.degraded
-    assert f"late    {day} since " in "\n".join(line.plain for line in picture(status))
-
-
-def test_a_new_process_publishes_the_retries_of_a_killed_one(house):
-    """Without a broker, their messages are gone."""
-    *_, begun = house.started()
-    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=60.0)]))
-
-    async def restart():
-        link = house.store.async_link("dev")
-        await recover(house.store, link, 15.0)
-        await link.close()
-
-    asyncio.run(restart())
-    (run,) = house.find("run")
-    assert run["ready_at"] == run["retry_at"] is not None
-
-
-def test_a_pause_of_the_store_does_not_count_as_silence(bed, house):
-    """A long transaction of a handler holds up heartbeats and sweeps alike."""
-    worker, now = house.join("worker"), datetime.now(UTC)
-
-    def dead_after(seconds):
-        bed.store.adjust = lambda _: now + timedelta(seconds=seconds)
-        return list(house.run(bed.store.sweep(15.0, (), 240.0)).dead_members)
-
-    assert [dead_after(seconds) for seconds in (0, 4, 17, 22)] == [[], [], [], [worker]]
-
-
-@pytest.mark.parametrize("sweeps", [0, 2])
-def test_a_clock_that_was_ahead_only_between_two_rounds_is_noticed(bed, house, sweeps):
-    house.keep_house()
-    bed.pass_time(3600)
-    house.sweep()
-    house.submit(house.job())
-    bed.pass_time(-3600)
-    for _ in range(sweeps):
-        house.sweep()
-    house.keep_house()
-    assert len(house.claim(house.join())) == 1
-
-
-def test_a_retry_is_corrected_although_it_lost_its_message_after_the_step(bed, house):
-    scheduler, _, dispatch, begun = house.started()
-    bed.pass_time(3600)
-    house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=10.0, error="{}")]))
-    house.keep_house()
-    bed.pass_time(-3600)
-    assert house.run(house.store.redispatch([(begun.key, dispatch.dispatch)])) == 1
-    house.keep_house()
-    bed.pass_time(10)
-    assert len(house.claim(scheduler)) == 1

@@ -18,6 +18,7 @@ from rota.sched.timing.schedule import Schedule
 
 from tests.conftest import BOUND
 from tests.store.conftest import heard
+from tests.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,11 +46,8 @@ class Meanwhile:
 
     def wait_for_lock(self) -> None:
         """Returns when the transaction waits for a lock."""
-        end = time.monotonic() + BOUND
-        while self._house.sql(BLOCKED) != [(1,)]:
-            assert time.monotonic() < end, "no transaction waits for a lock"
-            assert self._thread.is_alive(), f"the transaction did not wait, and returned {self.result}"
-            time.sleep(0.01)
+        until(lambda: self._house.sql(BLOCKED) == [(1,)] or not self._thread.is_alive(), "the wait for a lock")
+        assert self._thread.is_alive(), f"the transaction did not wait, and returned {self.result}"
 
     def join(self) -> Any:
         self._thread.join(BOUND)

@@ -18,6 +18,7 @@ from rota.sched.store.values import Claimed, Fired
 
 from tests.conftest import BOUND
 from tests.unit.conftest import TICK, AnyStore, ScriptedLink, SilentPublisher
+from tests.waiting import until_async
 
 DUE = datetime(2026, 1, 1, tzinfo=UTC)
 HELD = SimpleNamespace(held=True)
@@ -174,11 +175,9 @@ async def test_a_returned_message_wakes_a_sleeping_scheduler(monkeypatch):
     answers = itertools.chain([answer(5)], itertools.repeat(Claimed([], 1000.0, firing=False, queues=None)))
     dispatcher = a_dispatcher(ScriptedLink(claim=lambda *_: next(answers)), publisher := SilentPublisher())
     running = asyncio.create_task(dispatcher.run(BOUND))
-    async with asyncio.timeout(BOUND):
-        for n in (1, 2):
-            while len(publisher.published) < n:  # noqa: ASYNC110 - another task publishes
-                await asyncio.sleep(0.01)
-            publisher.answer(Publish.RETURNED)
+    for n in (1, 2):
+        await until_async(lambda n=n: len(publisher.published) >= n)
+        publisher.answer(Publish.RETURNED)
     running.cancel()
 
 

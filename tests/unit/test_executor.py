@@ -10,14 +10,9 @@ from rota.workers.executor import Executor
 from rota.workers.service import Worker
 
 from tests.conftest import BOUND
+from tests.waiting import until_async
 
 THREADS = 4
-
-
-async def until(done):
-    async with asyncio.timeout(BOUND):
-        while not done():  # noqa: ASYNC110 - threads set no event of the loop
-            await asyncio.sleep(0.001)
 
 
 class Attempt:
@@ -38,7 +33,7 @@ def handler_threads():
 
 
 async def begun(attempts):
-    await until(lambda: all(attempt.started is not None for attempt in attempts))
+    await until_async(lambda: all(attempt.started is not None for attempt in attempts))
 
 
 class Bench:
@@ -51,10 +46,10 @@ class Bench:
 
     async def __aexit__(self, *_):
         self.executor.close()
-        await until(lambda: not self.executor.busy)
+        await until_async(lambda: not self.executor.busy)
 
     async def ended(self, number):
-        await until(lambda: len(self.ends) >= number)
+        await until_async(lambda: len(self.ends) >= number)
 
 
 async def test_all_threads_run_handlers_at_the_same_time():
@@ -141,7 +136,7 @@ async def test_a_handler_that_outlives_its_timeout_is_given_up_and_its_later_end
         assert bench.executor.busy
         assert not bench.executor.ending
         stubborn.gate.set()
-        await until(lambda: not bench.executor.stuck)
+        await until_async(lambda: not bench.executor.stuck)
         assert len(bench.ends) == 1
 
 
@@ -175,8 +170,8 @@ async def test_a_new_thread_replaces_each_stuck_one(impatient):
         await bench.ended(2 * THREADS)
         assert [error for _, _, error in bench.ends[THREADS:]] == [None] * THREADS
         stubborn.gate.set()
-        await until(lambda: not bench.executor.stuck)
-        await until(lambda: handler_threads() == THREADS)
+        await until_async(lambda: not bench.executor.stuck)
+        await until_async(lambda: handler_threads() == THREADS)
 
 
 async def test_a_worker_with_more_stuck_handlers_than_slots_stops():

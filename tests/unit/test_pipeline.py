@@ -23,6 +23,7 @@ from tests.unit.conftest import (
     a_begun_run,
     a_delivered_attempt,
 )
+from tests.waiting import until_async
 
 
 class Bench:
@@ -73,12 +74,6 @@ class Bench:
     def run(self, attempt):
         """Occupies a slot with an attempt."""
         self.pipeline.running[attempt.run.key, attempt.run.fence] = attempt
-
-
-async def until(done):
-    async with asyncio.timeout(BOUND):
-        while not done():  # noqa: ASYNC110 - the conditions have no events
-            await asyncio.sleep(0.001)
 
 
 @pytest.fixture
@@ -161,7 +156,7 @@ async def test_a_drain_waits_for_a_begin_in_progress():
     bench.pipeline.open = False
     assert not bench.pipeline.idle
     answer.set()
-    await until(lambda: not bench.pipeline._beginning.locked())
+    await until_async(lambda: not bench.pipeline._beginning.locked())
     assert len(bench.pipeline.running) == 1
     task.cancel()
 
@@ -234,11 +229,11 @@ async def test_nothing_is_acknowledged_while_the_store_is_unreachable():
     bench = Bench(settle=Unreachable("away"))
     task = asyncio.create_task(bench.pipeline.end_runs())
     bench.pipeline._end(bench.attempt, bench.attempt.end("succeeded"))
-    await until(lambda: bench.attempt.sent)
+    await until_async(lambda: bench.attempt.sent)
     assert (bench.consumer.settled, bench.publisher.published) == ([], [])
     assert not bench.pipeline.written
     bench.link.answers["settle"] = {}
-    await until(lambda: bench.pipeline.written)
+    await until_async(lambda: bench.pipeline.written)
     assert bench.consumer.settled == ["ack"]
     task.cancel()
 

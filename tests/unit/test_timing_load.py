@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from functools import cache
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -31,6 +32,7 @@ def planned(*schedules):
     return [Planned(new_job_id(), schedule, START) for schedule in schedules]
 
 
+@cache
 def fires_of_the_day(schedule):
     if schedule.every is not None:  # START is its first tick
         return len(range(0, 86_400, int(schedule.every)))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import cProfile
 import re
-import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import get_args
@@ -221,11 +221,11 @@ def test_a_lone_tick_is_a_catchup_once_it_is_later_than_its_grace():
     ],
     ids=lambda s: str(s.cron or s.every),
 )
-def test_months_of_missed_ticks_are_planned_quickly(schedule):
+def test_months_of_missed_ticks_are_planned_without_visiting_each(schedule):
     cursor = first_tick(schedule, datetime(2025, 12, 31, 23, 59, 59, tzinfo=UTC))
-    began = time.process_time()
-    plan = advance(schedule, "job", cursor, datetime(2026, 8, 1, 5, tzinfo=UTC), live=False)
-    assert time.process_time() - began < 2
+    with cProfile.Profile() as profile:
+        plan = advance(schedule, "job", cursor, datetime(2026, 8, 1, 5, tzinfo=UTC), live=False)
+    assert sum(function.callcount for function in profile.getstats()) < 50_000  # fewer calls than missed ticks
     assert plan.next > datetime(2026, 8, 1, 5, tzinfo=UTC)
     assert len(plan.fire) + len(plan.skipped) <= PER_CLAIM + 2
 

@@ -167,9 +167,11 @@ def test_parked_messages_degrade_the_status(house: House) -> None:
 
 
 def test_the_status_shows_the_age_of_the_oldest_running_run(house: House) -> None:
+    before = house.now()
     house.started()
     house.bed.pass_time(100)
-    assert 100 <= house.run(house.store.status()).lag["oldest_running_s"] < 130
+    age = house.run(house.store.status()).lag["oldest_running_s"]
+    assert 100 <= age <= 101 + (house.now() - before).total_seconds()
 
 
 def test_due_jobs_are_counted(house: House) -> None:

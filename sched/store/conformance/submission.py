@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 import pytest
@@ -27,7 +27,7 @@ def test_times_come_from_the_stores_clock_not_from_the_hosts(house: House) -> No
     house.submit(job := house.job(when=Once(after=60)))
     row = house.future(job.id)
     assert before <= datetime.fromisoformat(row["created_at"]) <= house.now()
-    assert 60 <= (datetime.fromisoformat(row["next_run_at"]) - before).total_seconds() < 90
+    assert before <= datetime.fromisoformat(row["next_run_at"]) - timedelta(seconds=60) <= house.now()
 
 
 def test_the_same_key_with_the_same_request_is_a_duplicate(house: House) -> None:

@@ -278,10 +278,11 @@ def test_only_the_running_attempt_can_report_progress(house: House) -> None:
 
 def test_a_failed_attempt_is_retried_after_its_delay(house: House) -> None:
     _, worker, dispatch, begun = house.started()
+    before = house.now()
     assert house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=60, error=_ERROR)])) == {}
     standing = house.standing(begun.key)
     assert (standing.state, standing.fence) == ("retrying", None)
-    assert 55 < standing.seconds <= 60
+    assert 59 - (house.now() - before).total_seconds() < standing.seconds <= 60
     assert house.begin(worker, dispatch) == []
     house.bed.pass_time(61)
     (second,) = house.begin(worker, dispatch)

@@ -1,0 +1,47 @@
+"""The one way in which tests wait: they check a condition until it holds."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import time
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+BOUND = 120.0
+"""Seconds after which a condition that a test waits for counts as hung. It is generous, because a busy machine is slow."""
+
+
+def until(
+    done: Callable[[], Any], event: str = "a condition", *, report: Callable[[], object] = str, bound: float = BOUND
+) -> Any:
+    """Calls `done` until it returns a true value, and returns that value.
+
+    Raises TimeoutError after `bound` seconds. Its message names the `event`, and has what `report` returns, such as a log.
+    """
+    pauses = _pauses(event, report, bound)
+    while not (found := done()):
+        time.sleep(next(pauses))
+    return found
+
+
+async def until_async(
+    done: Callable[[], Any], event: str = "a condition", *, report: Callable[[], object] = str, bound: float = BOUND
+) -> Any:
+    """`until` for `async def` tests. `done` may return an awaitable."""
+    pauses = _pauses(event, report, bound)
+    while True:
+        found = done()
+        if found := await found if inspect.isawaitable(found) else found:
+            return found
+        await asyncio.sleep(next(pauses))
+
+
+def _pauses(event: str, report: Callable[[], object], bound: float) -> Iterator[float]:
+    """The pauses grow, so that a short wait ends at once and a long one leaves the processor to the awaited work."""
+    began = time.monotonic()
+    while (waited := time.monotonic() - began) < bound:
+        yield min(0.001 + waited / 5, 0.15)
+    raise TimeoutError(f"gave up after waiting {bound:g} s for {event}\n{report()}")
