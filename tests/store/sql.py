@@ -48,7 +48,9 @@ def test_a_job_costs_the_same_in_a_large_store(house, effort, stored, batch):
     small = cost()
     grow(range(300, 3000))
     large = cost()
-    assert large < 1.5 * small, (small, large)
+    # A scan costs at least one for each added row. Until InnoDB purges them, it also reads four deleted entries for each job of the
+    # earlier batch.
+    assert large - small <= 20 + 5 * batch, (small, large)
 
 
 def test_the_printed_schema_is_a_working_store(house):

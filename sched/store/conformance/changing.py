@@ -135,9 +135,9 @@ def test_a_due_tick_runs_once_by_the_old_definition(house: House) -> None:
 def test_ticks_missed_before_a_change_follow_the_old_misfire_policy(house: House) -> None:
     scheduler = house.join()
     for misfire, runs in (("run_latest", 1), ("run_all", 20), ("skip", 0)):
-        job = _stored(house, every(60, misfire=misfire, catchup_limit=20, grace=1))
-        house.bed.pass_time(3630)
-        assert _update(house, job, every=1).runs == runs
+        job = _stored(house, every(600, misfire=misfire, catchup_limit=20, grace=1))
+        house.bed.pass_time(36_300)
+        assert _update(house, job, every=300).runs == runs
         assert len(house.claim(scheduler)) == runs
         assert house.outcomes(job.id) == ["skipped"]
         assert _at(house.future(job.id)["scheduled_for"]) > house.now()

@@ -155,13 +155,13 @@ def test_a_tenant_and_a_queue_can_have_limits(house: House) -> None:
 
 
 def test_a_rate_delays_starts(house: House) -> None:
-    gate = _Gate(house, Limit("stripe", rate="1/s"))
+    gate = _Gate(house, Limit("stripe", rate="1/h"))
     gate.submit(*range(5))
     assert len(gate.begin()) == 1
     assert gate.claim() == []
-    house.bed.pass_time(1.0)
+    house.bed.pass_time(3600.0)
     assert len(gate.claim()) == 1  # no worker begins it
-    house.bed.pass_time(60.0)
+    house.bed.pass_time(36_000.0)
     assert gate.claim() == []
     assert gate.states() == Counter(running=1, waiting=1, held=3)
 

@@ -122,11 +122,16 @@ def test_a_closed_queue_is_not_claimed_until_it_opens_again(house: House) -> Non
 
 def test_a_claim_returns_when_the_next_one_is_worthwhile(house: House) -> None:
     scheduler = house.join()
-    house.submit(house.job(), house.job(when=Once(after=0.5)))
-    claims = [house.run(house.store.claim(scheduler, (), 100)) for _ in range(3)]
+    for _ in range(100):
+        house.submit(house.job(), later := house.job(when=Once(after=0.9)))
+        claims = [house.run(house.store.claim(scheduler, (), 100)) for _ in range(3)]
+        view = house.shown(later.id)
+        if view.job and house.now() < datetime.fromisoformat(view.job["next_run_at"]):
+            break
+        house.claim(scheduler)  # the machine was so slow that the later job is due
     assert [len(claim.dispatches) for claim in claims] == [1, 0, 0]
     assert claims[0].wait == 0
-    assert 0 < claims[2].wait <= 0.5
+    assert 0 < claims[2].wait <= 0.9
 
 
 def test_a_claim_returns_active_queues_with_their_caps(house: House) -> None:
