@@ -1,6 +1,6 @@
 """Fixtures for real servers, and support for `async def` tests.
 
-- `store_url` and `broker_url` are a clean, migrated database and a clean vhost for one test. `make_database` and `make_vhost`
+- `store_url` and `broker_url` are a migrated database and a vhost without messages, for one test. `make_database` and `make_vhost`
   create more of them.
 - `node` is a broker that tests may stop, crash, freeze and starve. `node_url` is a clean vhost on it.
 - `make_postgres` and `make_rabbitmq` start servers that belong to one test.
