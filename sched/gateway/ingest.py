@@ -40,13 +40,16 @@ class Ingest(Inbox):
     """An event for which the first batch waits."""
 
     async def flush(self, batch: list[Delivery]) -> None:
-        """Carries out a batch: all submits in one statement, the other commands one by one."""
+        """Carries out a batch in its order: successive submits in one statement, the other commands one by one."""
         if self.after is not None:
             await self.after.wait()
         deprecation.outlet.set(deprecation.log_once)
         submits: list[tuple[Delivery, SubmitCommand]] = []
         for delivery in batch:
             await asyncio.sleep(0)  # lets the event loop dispatch runs in between
+            if submits and delivery.properties.type != "job.submit":  # it may be about one of these jobs
+                await self._submit(submits)
+                submits = []
             with self._alone(delivery):
                 command = commands.read(delivery, self._publisher.login)
                 if isinstance(command, SubmitCommand):

@@ -353,6 +353,16 @@ async def test_a_job_can_be_cancelled_by_command(store, store_url, broker_url, s
         assert (await answer(service))[1]["error"]["code"] == "not_found"
 
 
+async def test_commands_that_have_waited_together_take_effect_in_their_order(store, store_url, broker_url, service):
+    for n in range(10):
+        service.publish(submit(name="nightly", when={"every": 3600 + n}), message_id=f"m{n}")
+        service.publish({"id": "nightly"}, kind="job.cancel")
+    async with scheduler(store_url, broker_url):
+        answers = [(await answer(service))[1] for _ in range(20)]
+    assert [each for each in answers if not each["ok"]] == []
+    assert rows(store_url, "select 1 from rota.job") == []
+
+
 async def test_jobs_are_changed_paused_and_triggered_by_command_once_for_each_message(
     store, store_url, broker_url, service
 ):
