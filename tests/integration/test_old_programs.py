@@ -15,6 +15,7 @@ from rota.sched.gateway import old_queue
 from rota.sched.gateway.old_queue import OldQueue
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
+from rota.sched.store.values import NewMember
 
 from tests import trust
 from tests.integration.conftest import fleet_on
@@ -175,6 +176,21 @@ async def test_copies_that_are_older_than_their_keys_are_parked(store_url, broke
     vhost.submit("k")
     async with retiring(store_url, broker_url):
         assert (house.stored(), vhost.messages(PARKED)) == (0, 1)
+
+
+@pytest.mark.parametrize("trace", [None, "member", "job"])
+async def test_a_pause_that_may_be_a_copy_is_parked(store_url, broker_url, vhost, house, trace):
+    """Version 0.2.0 may have carried it out, and someone may have resumed the schedule since."""
+    house.run(house.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
+    if trace == "member":
+        house.run(house.store.join(NewMember("scheduler", "host", 1, "0.2.0.dev0")))
+    if trace == "job":
+        house.submit(house.job(submitter=vhost.user))
+    vhost.publish("job.submit", "s", handler="send", name="payroll", when={"every": "1h"})
+    vhost.publish("job.pause", "p", id="payroll")
+    async with retiring(store_url, broker_url):
+        found = house.shown("payroll").state, vhost.messages(PARKED)
+    assert found == (("scheduled", 1) if trace else ("paused", 0))
 
 
 async def test_a_store_with_a_namespace_leaves_the_queue_of_another_store(store_url, broker_url, vhost, client, caplog):
