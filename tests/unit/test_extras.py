@@ -34,7 +34,6 @@ TEXTS = {".md", ".py", ".html", ".txt", ".toml", ".yml", ".yaml", ".service", ".
 def texts() -> list[Path]:
     folders = [ROOT / name for name in ("docs", "sched", "cli", "workers", "compose", "bench")]
     files = [ROOT / "Makefile", *ROOT.glob("*.md"), *(file for folder in folders for file in folder.rglob("*"))]
-    files.remove(ROOT / "CHANGELOG.md")  # the notes of release 0.2.0 still name two extras in this way
     return [file for file in files if file.suffix in TEXTS and file.is_file() and "node_modules" not in file.parts]
 
 
