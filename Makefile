@@ -6,7 +6,7 @@ SERVICES := $(PYTHON) compose/services.py
 # Options for pytest, for example: make test TESTS="tests/unit -k cron"
 TESTS ?=
 # Number of parallel tests. It can exceed the number of cores, because most tests wait for servers and clocks.
-WORKERS ?= 4
+WORKERS ?= 6
 # Cases of the protocol model, for example: make model CASES="code-2". Default: the short ones.
 CASES ?=
 # Names of mutations. Default: all.

@@ -1,7 +1,7 @@
 """Starts `rota` as a fork of a process that has already imported it. The imports cost more than most tests do.
 
-A fork is a real process with its own environment, files, signals and exit. Only its start differs. So the tests of pages, deploys,
-upgrades, `rota dev`, chaos and fuzz start the installed program. With ROTA_TEST_FORK=0, all tests do.
+A fork is a real process with its own environment, files, signals and exit. Only its start differs. So the tests of the first pages,
+deploys, upgrades, `rota dev`, chaos and fuzz start the installed program. With ROTA_TEST_FORK=0, all tests do.
 
 As a script, this file is the parent of the forks. It ends with its standard input, a socket to the test process.
 """
@@ -20,11 +20,14 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, NoReturn
 
 ROTA = str(Path(sys.executable).parent / "rota")
+ENABLED = os.environ.get("ROTA_TEST_FORK") != "0"
 PRELOADED = """
 rota.cli.main rota.cli.examine rota.sched.client.client rota.sched.scheduler.service rota.workers.service rota.workers.family
 rota.sched.store.postgres.store rota.sched.broker.rabbitmq sqlalchemy.dialects.postgresql.psycopg sqlalchemy.ext.asyncio
@@ -34,6 +37,20 @@ AT_START = ("LD_", "LANG", "LC_", "TZ", "PYTHON")
 """Prefixes of variables that only a new interpreter obeys."""
 LONGEST = 1 << 17
 """The longest message between the processes, in bytes."""
+STAND_IN = """#!{python} -IS
+import json, os, signal, socket, sys
+if sys.argv[1:2] == ["dev"]:  # it starts its own interpreter again
+    os.execv({rota!r}, [{rota!r}, *sys.argv[1:]])
+status, there = socket.socketpair(type=socket.SOCK_SEQPACKET)
+order = json.dumps([[{rota!r}, *sys.argv[1:]], dict(os.environ), os.getcwd()]).encode()
+socket.send_fds(socket.socket(fileno={parent}), [order], [there.fileno(), 0, 1, 2])
+there.close()
+pid = int(status.recv(20))
+for each in signal.SIGTERM, signal.SIGINT:
+    signal.signal(each, lambda number, _: os.kill(pid, number))
+code = int(status.recv(20))
+os._exit(code if code >= 0 else 128 - code)
+"""
 
 
 class Fork:
@@ -43,9 +60,9 @@ class Fork:
         self.args = args
         self.returncode: int | None = None
         self._status, there = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        with there:
+        with there, Path(os.devnull).open("rb") as nothing:
             order = json.dumps([args, env, str(Path.cwd())]).encode()
-            socket.send_fds(_parent()[0], [order], [there.fileno(), out.fileno(), err.fileno()])
+            socket.send_fds(_parent()[0], [order], [file.fileno() for file in (there, nothing, out, err)])
         self.pid = int(self._status.recv(LONGEST))
 
     def poll(self, timeout: float | None = 0) -> int | None:
@@ -75,13 +92,23 @@ Process = Fork | subprocess.Popen[bytes]
 
 def start(args: list[str], env: dict[str, str], out: IO[bytes], err: IO[bytes]) -> Process:
     """Starts a program: as a fork if it is `rota`, and if a new interpreter would behave in the same way."""
-    if args[0] == ROTA and os.environ.get("ROTA_TEST_FORK") != "0":
+    if args[0] == ROTA and ENABLED:
         _, started_with, imported = _parent()
         folders = filter(None, env.get("PYTHONPATH", "").split(os.pathsep))
         replaced = {path.stem for folder in folders for path in Path(folder).glob("*")} & imported
         if _at_start(env) == started_with and not replaced:
             return Fork(args, env, out, err)
     return subprocess.Popen(args, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=err)
+
+
+def for_shells(folder: Path) -> tuple[int, ...]:
+    """Writes a program `rota` into a folder, which starts a fork and passes signals on. Returns the files that it has to inherit."""
+    if not ENABLED:
+        return ()
+    parent = _parent()[0].fileno()
+    (folder / "rota").write_text(STAND_IN.format(python=sys.executable, rota=ROTA, parent=parent), encoding="utf-8")
+    (folder / "rota").chmod(0o755)
+    return (parent,)
 
 
 def run(args: list[str], env: dict[str, str]) -> subprocess.CompletedProcess[str]:
@@ -106,39 +133,53 @@ def _parent() -> tuple[socket.socket, dict[str, str], set[str]]:
     here, there = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with there:
         process = subprocess.Popen([sys.executable, "-P", __file__], stdin=there, env=_ENVIRONMENT)
-    atexit.register(lambda: (here.close(), process.wait()))
+    atexit.register(lambda: (here.shutdown(socket.SHUT_RDWR), here.close(), process.wait()))
     return here, _at_start(_ENVIRONMENT), {"sitecustomize", *json.loads(here.recv(LONGEST))}
 
 
-def _serve() -> tuple[bytes, int, int]:
-    """Forks for each order. Returns only in the forks, with the order and the files for the output."""
+def _serve() -> tuple[bytes, list[int]]:
+    """Forks for each order. Returns only in the forks, with the order and their standard files."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Ctrl-C, it serves until the tests have ended
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     with socket.socket(fileno=os.dup(0)) as tests:
         tests.send(json.dumps([name for name in sys.modules if "." not in name]).encode())
         while True:
-            order, files, *_ = socket.recv_fds(tests, LONGEST, 3)
+            order, files, *_ = socket.recv_fds(tests, LONGEST, 4)
             if not order:
                 os._exit(0)
             if not os.fork():
                 break
             for file in files:
                 os.close(file)
-    # This process only reports the id and the exit code of the next one.
-    status, out, err = files
+    status, *files = files
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     if pid := os.fork():
-        os.write(status, b"%d" % pid)
-        os.write(status, b"%d" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
-        os._exit(0)
+        _report(pid, status)
     os.close(status)
-    return order, out, err
+    return order, files
 
 
-def _become(order: bytes, out: int, err: int) -> None:
+def _report(pid: int, status: int) -> NoReturn:
+    """Sends the id of a fork, and then its exit code. Kills it if nobody listens any more."""
+
+    def kill() -> None:
+        with suppress(OSError):
+            os.read(status, 1)
+        os.kill(pid, signal.SIGKILL)
+
+    try:
+        threading.Thread(target=kill).start()
+        with suppress(OSError):
+            os.write(status, b"%d" % pid)
+        os.write(status, b"%d" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+    finally:
+        os._exit(0)
+
+
+def _become(order: bytes, files: list[int]) -> None:
     """Gives this fork what a new process would have, and runs the program."""
     args, env, folder = json.loads(order)
-    for number, file in enumerate((os.open(os.devnull, os.O_RDONLY), out, err)):
+    for number, file in enumerate(files):
         os.dup2(file, number)
         os.close(file)
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -28,7 +28,7 @@ USER = PASSWORD = DATABASE = "rota"
 SETTINGS = {
     "listen_addresses": "127.0.0.1",
     "unix_socket_directories": "",  # a socket's path is limited to 107 bytes, and a checkout's may be longer
-    "max_connections": "200",
+    "max_connections": "300",
     "fsync": "on",
     "shared_buffers": "128MB",
     "timezone": "UTC",

@@ -31,9 +31,6 @@ class Credentials(TypedDict, total=False):
 _children: dict[int, subprocess.Popen[bytes]] = {}
 
 
-_reserved: list[socket.socket] = []
-
-
 def free_port(taken: Iterable[int] = ()) -> int:
     """Return a free port of 127.0.0.1 and reserve it until this process ends."""
     avoid = set(taken)
@@ -56,7 +53,7 @@ def _reserve(port: int) -> bool:
     except OSError:
         holder.close()
         return False
-    _reserved.append(holder)
+    holder.detach()  # it stays open
     return True
 
 

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+import os
 import random
-import subprocess
 import time
+from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
 
 from field_app import fails, mends
 from rota import Client
 
+from tests import forks
 from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
 
@@ -22,19 +24,14 @@ create trigger slow before delete on rota.dead for each row execute function rot
 """
 
 
-def start_redrive(field):
-    return subprocess.Popen(
-        [ROTA, "redrive", "--queue", "field", "--json"],
-        env=field.env,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
-    )
+def start_redrive(field, name):
+    with (field.logs / name).open("wb") as out, Path(os.devnull).open("wb") as nowhere:
+        return forks.start([ROTA, "redrive", "--queue", "field", "--json"], field.env, out, nowhere)
 
 
-def counts(process):
-    out, _ = process.communicate(timeout=BOUND)
-    assert process.returncode == 0
-    return json.loads(out.splitlines()[-1])
+def counts(field, name, process):
+    assert process.wait(BOUND) == 0
+    return json.loads((field.logs / name).read_text().splitlines()[-1])
 
 
 def dead(field):
@@ -57,18 +54,19 @@ def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothi
     field.db.execute(SLOW)
     killed = 0
     while killed < 20:
-        pair = [start_redrive(field), start_redrive(field)]
+        pair = [start_redrive(field, name) for name in "ab"]
         field.until("a redrive to begin", lambda: field.value(REDRIVING) or None not in [p.poll() for p in pair])  # noqa: B023
         for process in pair:
             time.sleep(dice.uniform(0, 0.4))
             killed += process.poll() is None
             process.kill()
-            process.communicate()
+            process.wait()
         field.until("their statements to end", lambda: not field.value(REDRIVING))
         if not dead(field):
             break  # they were killed after their commits, and nothing is left to redrive
     left = dead(field)
-    done = [counts(process) for process in (start_redrive(field), start_redrive(field))]
+    last = {name: start_redrive(field, name) for name in "ab"}
+    done = [counts(field, name, process) for name, process in last.items()]
     # Each of the two skips the runs that the other one is taking, and reports it.
     assert sum(each["redriven"] for each in done) == left
     assert dead(field) == 0

@@ -137,7 +137,7 @@ def test_ovl_04_ticks_that_wait_do_not_queue_up(field):
 
 def test_ovl_05_a_run_between_two_attempts_counts_as_alive_and_is_not_overtaken(field):
     """The first run waits for its retry, and more ticks are due. With ` and state = 'running'` after
-    `from rota.run where job_id = any(%(ids)s::uuid[])` (sched/store/postgres/firing.py), a tick would run
+    `from rota.run where job_id = any(%(ids)s::uuid[])` in ALIVE_JOBS (sched/store/postgres/firing.py), a tick would run
     between the first run's attempts.
     """
     working(field)

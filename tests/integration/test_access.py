@@ -26,8 +26,8 @@ from tests.integration.test_ingest import (
     rows,
     scheduler,
     submit,
-    until,
 )
+from tests.waiting import until_async
 
 SECRET = "hunter2"
 NIGHTLY = {"when": {"every": 3600}, "name": "nightly"}
@@ -180,7 +180,7 @@ async def test_answers_and_logs_contain_no_arguments(store, store_url, broker_ur
         # The answer to an invalid submit may quote the sender's own value, but the log may not.
         await request(shop, "job.submit", {"handler": "send", "args": {"to": [SECRET]}})
         shop.publish({"handler": "send", "args": {"to": [SECRET]}}, message_id="m", reply=False)
-        await until(lambda: "parked a message" in caplog.text, "the message to be parked")
+        await until_async(lambda: "parked a message" in caplog.text, "the message to be parked")
     assert SECRET not in json.dumps(answers)
     assert SECRET not in caplog.text
 
@@ -197,7 +197,7 @@ async def test_answers_only_go_to_the_senders_own_queues(store, store_url, broke
             assert f"or a queue whose name begins with '{shop.user}.'" in properties.headers["x-rota-error"]
         assert rows(store_url, "select 1 from rota.job") == []
         shop.publish(submit(), message_id="m1", reply_to=f"{shop.user}.answers")
-        await until(lambda: shop.get(f"{shop.user}.answers"), "an answer")
+        await until_async(lambda: shop.get(f"{shop.user}.answers"), "an answer")
         assert billing.get(f"{billing.user}.answers") is None
 
 
@@ -225,10 +225,10 @@ async def test_a_replayed_command_keeps_its_sender_and_the_sender_cannot_be_forg
         for key in ("job.typo", delay_route(1, "mail")[1]):
             mallory.channel.basic_publish("rota.submit", key, json.dumps({"id": job_id}).encode(), properties)
         shop.publish(submit(tenant="acme"), message_id="m1", reply=False)
-        await until(lambda: depth(admin, PARKED) == 3, "all to be parked")
+        await until_async(lambda: depth(admin, PARKED) == 3, "all to be parked")
         access("allow", shop.user, "submit", "--tenant", "acme")
         await asyncio.to_thread(replay)
-        await until(lambda: rows(store_url, "select 1 from rota.job where tenant = 'acme'"), "the submit")
+        await until_async(lambda: rows(store_url, "select 1 from rota.job where tenant = 'acme'"), "the submit")
         assert rows(store_url, "select submitter from rota.job where tenant = 'acme'") == [(shop.user,)]
         for _ in range(2):
             left, _ = await parked(admin)
@@ -259,7 +259,7 @@ async def test_expired_commands_with_a_forged_x_death_header_do_not_stop_retries
     for n in range(60):
         mallory.publish({}, message_id=f"m{n}", expiration="0", headers={"x-death": FORGED[n % len(FORGED)]})
     admin.channel.basic_publish(*delay_route(1, "mail"), b"retry")
-    await until(lambda: admin.get(work_queue("mail")), "the retry")
+    await until_async(lambda: admin.get(work_queue("mail")), "the retry")
     async with scheduler(store_url, broker_url):
         assert (await request(mallory, "job.submit", submit()))["ok"]
     await publisher.close()

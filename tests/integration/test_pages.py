@@ -38,7 +38,7 @@ from rota.sched.model.names import HandlerRow
 from servers import install
 from sqlalchemy import text
 
-from tests import trust
+from tests import forks, trust
 from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
 from tests.waiting import until
@@ -50,6 +50,7 @@ pytestmark = pytest.mark.empty_vhost
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+FIRST_PAGES = ["README.md", "docs/getting-started.md"]
 BLOCK = re.compile(r"^(?:<!-- test: (until|skip) (.+?) -->\n+)?^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"# ([\w/]+\.\w+)\n")
 TOOLS = {"jq": install.jq_bin, "pg_dump": install.postgres_bin}
@@ -67,8 +68,11 @@ def skipped(page: str) -> list[str]:
 class Shell:
     """Runs commands in the folder of a page."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, fork: bool = False) -> None:
         self._folder = folder
+        self._programs = folder / ".bin"
+        self._programs.mkdir(exist_ok=True)
+        self._files = forks.for_shells(self._programs) if fork else ()
         self._log = folder / ".log"
         self._groups: list[int] = []
 
@@ -78,6 +82,8 @@ class Shell:
             bash = subprocess.Popen(
                 ["bash", "-euo", "pipefail", "-c", commands],
                 cwd=self._folder,
+                env={**os.environ, "PATH": f"{self._programs}{os.pathsep}{os.environ['PATH']}"},
+                pass_fds=self._files,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -167,7 +173,7 @@ def test_every_code_block_runs(page, folder, monkeypatch, request):
     tools = [str(find()) for name, find in TOOLS.items() if any(name in block[4] for block in blocks)]
     monkeypatch.setenv("PATH", os.pathsep.join([os.environ["PATH"], *tools]))
     scope: dict[str, Any] = {"__name__": "page"}
-    shell = Shell(folder)
+    shell = Shell(folder, fork=name_of(page) not in FIRST_PAGES)
     try:
         for block in blocks:
             note, text, language, code = block.groups()
@@ -212,7 +218,7 @@ def test_the_examples_of_the_python_reference_run(owner_url):
             scope["client"] = client
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/getting-started.md"])
+@pytest.mark.parametrize("page", FIRST_PAGES)
 def test_the_installation_works(page, folder, monkeypatch):
     """pip finds the dependencies in this checkout's environment, so it needs no network."""
     (commands,) = skipped(page)
