@@ -558,7 +558,7 @@ MUTATIONS = (
     Mutation(
         "redriven-runs-do-not-wait-for-their-turn",
         0,
-        (Edit(SHARED, "{run}.id and {ALONE})", "{run}.id and false)"),),
+        (Edit(SHARED, "(select {ALONE} from rota.job j", "(select false from rota.job j"),),
         (CONFORMANCE + "test_a_redriven_run_waits_for_its_turn", MACHINE),
     ),
     Mutation(

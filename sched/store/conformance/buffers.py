@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from rota.sched.model.limits import SetLimit
 from rota.sched.model.run import End
 from rota.sched.timing.schedule import Schedule
 
@@ -55,3 +56,20 @@ def test_misfire_decides_which_ticks_are_buffered_after_an_outage(
     house.bed.pass_time(5 * 600 + 1)
     ticks = _one_by_one(house, scheduler, house.claim(scheduler))
     assert (len(ticks), ticks) == (runs, sorted(ticks))
+
+
+@pytest.mark.parametrize("lost", [False, True])
+def test_buffered_ticks_of_an_ended_schedule_take_turns_under_a_limit(house: House, lost: bool) -> None:
+    scheduler = house.join()
+    house.run(house.store.limits(SetLimit("queue:mail", running=5)))
+    house.submit(house.job(when=Schedule(every=600, overlap="buffer_all", misfire="run_all", max_runs=4)))
+    house.bed.pass_time(4 * 600 + 1)
+    dispatches = house.claim(scheduler) + house.claim(scheduler)
+    assert house.find("job") == []
+    if lost:
+        house.begin(worker := house.join("worker"), *dispatches)
+        house.sweep()  # the first one after a pause declares no member dead
+        house.lose(scheduler, worker)
+        dispatches = house.claim(scheduler) + house.claim(scheduler)
+    ticks = _one_by_one(house, scheduler, dispatches)
+    assert (len(ticks), ticks) == (4, sorted(ticks))

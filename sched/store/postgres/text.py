@@ -102,8 +102,12 @@ ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
 
 
 def alone(run: str) -> str:
-    """SQL that is true if a run must not overlap others of its job. `run` has the job's id as `id`."""
-    return f"exists (select from rota.job j where j.id = {run}.id and {ALONE})"
+    """SQL that is true if a run must not overlap others of its job. `run` has the job's id as `id`.
+
+    Once a schedule has ended, only its live runs know that they take turns.
+    """
+    return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
+      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}') > 0))"""
 
 
 def only_alone(limits: str) -> str:

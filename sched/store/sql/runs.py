@@ -22,7 +22,7 @@ from rota.sched.model.ledger import (
     unknown_to_worker,
     with_limits,
 )
-from rota.sched.model.limits import gates, only_alone
+from rota.sched.model.limits import JOB, gates, only_alone
 from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Begins, End, Standing
 from rota.sched.store.limiting import next_turns
@@ -60,6 +60,9 @@ _FREE = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
 """Schedules that can continue, because their runs have ended."""
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
+_IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.ended_at.is_(None))
+_IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}', autoescape=True))
+"""Once a schedule has ended, only its live runs know that they take turns."""
 
 
 @lru_cache(maxsize=100)
@@ -96,12 +99,15 @@ class Ledger(Jobs):
         next_due = yield from self._next_due(queues)
         due = {queue for (_, queue), at in next_due.items() if at <= now}
         runs: list[Run] = []
+        new: set[RunKey] = set()
         for queue in random.sample(sorted(due), len(due)):  # no queue always comes first
             share = max(16, limit // len(due))
-            runs += yield from self._claim_jobs(queue, now, min(share, limit - len(runs)))
+            jobs = yield from self._claim_jobs(queue, now, min(share, limit - len(runs)))
+            new.update(run.key for run in jobs)
+            runs += jobs
             runs += yield from self._claim_runs(queue, now, min(share, limit - len(runs)))
         claims = len(runs)
-        runs = yield from self._dispatch((yield from self._hold(runs)), member, now)
+        runs = yield from self._dispatch((yield from self._hold(runs, new)), member, now)
         turns = yield from self._turns(datetime.fromisoformat(now), limit)
         firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
         firing = firing or bool(turns.take) or bool((yield Query(_FREE.where(_j.queue.in_(queues)))))
@@ -132,19 +138,22 @@ class Ledger(Jobs):
     def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
         return [Run(*row) for row in (yield Query(_READY, {"queue": queue, "now": now, "limit": max(0, limit)}))]
 
-    def _hold(self, runs: Sequence[Run]) -> Steps[list[Run]]:
+    def _hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
         """Holds the runs that have limits. Returns the others."""
-        limits = yield from self._gates(runs)
+        limits = yield from self._gates(runs, new)
         yield from self.write(run.held(mine) for run in runs if (mine := limits[run.key]))
         return [run._replace(limits=None) for run in runs if not limits[run.key]]
 
-    def _gates(self, runs: Sequence[Run]) -> Steps[dict[RunKey, str | None]]:
-        """The limits that each run has to pass."""
+    def _gates(self, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:
+        """The limits that each run has to pass. `new` has the runs that one-off jobs have just become."""
         if not runs:
             return {}
         known = (yield from self.known_limits()).values()
         schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
-        return {run.key: gates(known, run, alone=takes_turns(schedules.get(run.job_id))) for run in runs}
+        alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
+        if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
+            alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
+        return {run.key: gates(known, run, alone=run.job_id in alone) for run in runs}
 
     def _turns(self, now: datetime, most: int) -> Steps[Turns]:
         """The held runs that may start now."""
