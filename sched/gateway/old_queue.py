@@ -13,24 +13,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import RotaError
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.protocol import Knocking
-from rota.sched.broker.topology import COMMAND_QUEUE, COMMANDS, OLD_COMMAND_QUEUE, entrance
+from rota.sched.broker.topology import COMMAND_QUEUE, OLD_COMMAND_QUEUE, entrance
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.member.lifecycle import Backoff, set_within
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
     from rota.sched.broker.messages import Delivery
     from rota.sched.broker.protocol import Broker, Publisher
     from rota.sched.store.protocol import AsyncLink, Store
-    from rota.sched.store.views import RowKind
 
 log = logging.getLogger(__name__)
 
@@ -40,8 +37,8 @@ WATCH_SECONDS = 60.0
 """The longest pause between two looks for the queue, once it has existed. An older member may declare it again."""
 HEAD_START = 30.0
 """The longest time that new commands wait for the old ones, in seconds."""
-FORGOTTEN = timedelta(days=6)
-"""Keys last seven days from the submit. So the key of a run that ended this long ago has expired, or is about to."""
+JOINING = timedelta(minutes=1)
+"""A scheduler may store the jobs of old commands up to this long before it has joined."""
 MAYBE_DONE = (
     f"it waited in the old queue {OLD_COMMAND_QUEUE}, and may be a copy of a command that was carried out earlier: "
     "replay it only if it has never taken effect"
@@ -52,39 +49,37 @@ class OldIngest(Ingest):
     """Consumes the old queue."""
 
     queue = OLD_COMMAND_QUEUE
-    _safe: Collection[str] | None = None
-    """The types of commands that cannot take effect for a second time. Decided before the first batch leaves its own traces."""
 
     async def flush(self, batch: list[Delivery]) -> None:
-        """Carries out a batch, but parks the commands that could take effect for a second time."""
-        if self._safe is None:
-            self._safe = await self._safe_commands(batch[0])
+        """Carries out a batch, or parks it if its commands could take effect for a second time."""
         commands = []
         for delivery in batch:
             if delivery.properties.type == PROBE:
                 self._consumer.ack(delivery)
-            elif delivery.properties.type in COMMANDS and delivery.properties.type not in self._safe:
-                self.park(delivery, MAYBE_DONE)
             else:
                 commands.append(delivery)
-        await super().flush(commands)
+        if commands and await self._has_copies(commands[0]):
+            for delivery in commands:
+                self.park(delivery, MAYBE_DONE)
+        else:
+            await super().flush(commands)
 
-    async def _safe_commands(self, delivery: Delivery) -> Collection[str]:
-        """Looks for traces of versions 0.1.0 and 0.2.0, which were the first to record the submitter of a job.
+    async def _has_copies(self, delivery: Delivery) -> bool:
+        """Whether version 0.1.0 or 0.2.0 has served the store. They were the first to record the submitter of a job.
 
-        They left the old queue bound, so it got a copy of each command that they carried out. A copy of a submit is harmless while
-        its key lasts. A copy of a pause or cancel would undo what people have done since.
+        They left the old queue bound, so it got a copy of each command that they carried out or refused. A copy of a pause would undo
+        a later resume, and a copy of a submit would bring back a cancelled schedule.
         """
-
-        async def has_submitter(kind: RowKind, until: datetime | None = None) -> bool:
-            page = await self.patiently(self._store.find(kind, Filter(until=until, limit=1000)), delivery)
-            return any(row["submitter"] is not None for row in page.rows)
-
-        if await has_submitter("history", datetime.now(UTC) - FORGOTTEN):
-            return ()
         status = await self.patiently(self._store.status(), delivery)
-        served = any(member["version"].startswith("0.2.") for member in status.members)
-        return {"job.submit"} if served or await has_submitter("job") or await has_submitter("history") else COMMANDS
+        if any(member["version"].startswith("0.2.") for member in status.members):
+            return True
+        starts = [member["started_at"] for member in status.members if not member["version"].startswith("0.1.")]
+        before = Filter(until=datetime.fromisoformat(min([status.now, *starts])) - JOINING, limit=1000)
+        for kind in ("job", "history"):
+            page = await self.patiently(self._store.find(kind, before), delivery)
+            if any(row["submitter"] is not None for row in page.rows):
+                return True
+        return False
 
 
 class OldQueue:

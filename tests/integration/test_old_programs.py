@@ -166,31 +166,22 @@ async def test_a_refused_old_command_is_parked_and_can_be_replayed(store_url, br
     assert (jobs(client), vhost.messages(COMMAND_QUEUE)) == (0, 1)
 
 
-async def test_copies_that_are_older_than_their_keys_are_parked(store_url, broker_url, vhost, house):
-    """Version 0.2.0 has carried out the command from the new queue, and left its copy in the old one."""
-    house.run(house.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
-    job = house.job(submitter=vhost.user)
-    house.submit(job)
-    house.cancel(job.id)
-    house.bed.pass_time(8 * 86_400)
-    vhost.submit("k")
-    async with retiring(store_url, broker_url):
-        assert (house.stored(), vhost.messages(PARKED)) == (0, 1)
-
-
-@pytest.mark.parametrize("trace", [None, "member", "job"])
-async def test_a_pause_that_may_be_a_copy_is_parked(store_url, broker_url, vhost, house, trace):
-    """Version 0.2.0 may have carried it out, and someone may have resumed the schedule since."""
+@pytest.mark.parametrize("trace", [None, "member", "job", "ended job"])
+async def test_commands_that_may_be_copies_are_parked(store_url, broker_url, vhost, house, trace):
+    """Version 0.2.0 may have carried them out, and someone may have cancelled the schedule since."""
     house.run(house.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
     if trace == "member":
         house.run(house.store.join(NewMember("scheduler", "host", 1, "0.2.0.dev0")))
-    if trace == "job":
-        house.submit(house.job(submitter=vhost.user))
+    if trace in {"job", "ended job"}:
+        house.submit(job := house.job(submitter=vhost.user))
+        if trace == "ended job":
+            house.cancel(job.id)
+        house.bed.pass_time(3600)
     vhost.publish("job.submit", "s", handler="send", name="payroll", when={"every": "1h"})
     vhost.publish("job.pause", "p", id="payroll")
     async with retiring(store_url, broker_url):
-        found = house.shown("payroll").state, vhost.messages(PARKED)
-    assert found == (("scheduled", 1) if trace else ("paused", 0))
+        found = [row["paused"] for row in house.find("schedule")], vhost.messages(PARKED)
+    assert found == (([], 2) if trace else ([True], 0))
 
 
 async def test_a_store_with_a_namespace_leaves_the_queue_of_another_store(store_url, broker_url, vhost, client, caplog):
