@@ -119,6 +119,7 @@ class Submission:
         expires: Duration | None = _NOT_GIVEN,
         **options: Unpack[KeywordOptions],
     ) -> None:
+        _check_known(options)  # now, because `dataclasses.replace` would drop an unknown one
         self.call = call
         self.when = when
         values = zip(Options.__annotations__, (key, name, queue, tenant, retry, timeout, expires), strict=False)
@@ -144,9 +145,7 @@ def new_job(
     submitter: as in `NewJob`.
     app: the app whose code declares this schedule.
     """
-    unknown = options.keys() - Options.__optional_keys__
-    if unknown:
-        raise UsageError(f"unknown option {min(unknown)!r}: use {', '.join(Options.__annotations__)}")
+    _check_known(options)
     _check_kinds(call, when)
     check_name(call.handler, "handler")
     key, name, tenant, queue = options.get("key"), options.get("name"), options.get("tenant"), options.get("queue")
@@ -226,6 +225,11 @@ def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
     request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else [])]
     text = f"[{_dumps(request)},{args}]"
     return hashlib.sha256(text.encode()).hexdigest()
+
+
+def _check_known(options: Mapping[str, object]) -> None:
+    if unknown := options.keys() - Options.__optional_keys__:
+        raise UsageError(f"unknown option {min(unknown)!r}: use {', '.join(Options.__annotations__)}")
 
 
 def _check_kinds(call: object, when: object) -> None:

@@ -42,7 +42,7 @@ message schemas all use this table.
 def warn_if_buffer(overlap: object) -> None:
     """Warns if a user asks for a deprecated overlap policy. Stored schedules cause no warning."""
     if isinstance(overlap, str) and overlap in BUFFERS:
-        misfire = "run_earliest" if BUFFERS[overlap] == 1 else "run_all"
+        misfire = "run_earliest" if BUFFERS[overlap] == 1 else f"run_all and catchup_limit={BUFFERS[overlap]}"
         deprecation.warn(f"overlap={overlap}", f"use overlap=wait with misfire={misfire}")
 
 

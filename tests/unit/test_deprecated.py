@@ -140,7 +140,10 @@ def test_old_overlap_policies_warn_at_the_callers_line_and_not_when_they_run(san
 def test_commands_know_buffered_runs_and_warn_on_stderr(sandbox, rota):
     sandbox.client.submit(send.call(), every("1h"), name="hourly")
     _, warning = rota("update", "hourly", "--overlap", "buffer_all", "--misfire", "run_all")
-    assert warning == "rota: overlap=buffer_all is deprecated: use overlap=wait with misfire=run_all\n"
+    assert (
+        warning
+        == "rota: overlap=buffer_all is deprecated: use overlap=wait with misfire=run_all and catchup_limit=1000\n"
+    )
     sandbox.now = datetime(2026, 1, 1, 3, 30, tzinfo=UTC)
     sandbox.client.run(sandbox.client.store.fire(sandbox._scheduler, 10))
     runs, warning = rota("runs", "--state", "buffered")
@@ -184,3 +187,8 @@ def test_history_days_count_unless_the_new_setting_is_as_specific(environ, optio
 def test_invalid_history_days_are_refused_by_their_name(days):
     with pytest.raises(UsageError, match="ROTA_HISTORY_DAYS is"):
         Settings.from_env({"ROTA_HISTORY_DAYS": days})
+
+
+def test_a_submission_refuses_a_misspelt_option_before_a_copy_can_drop_it():
+    with pytest.raises(UsageError, match="unknown option 'kye'"):
+        Submission(send.call(), kye="k")
