@@ -125,7 +125,11 @@ def started_at(pid: int) -> str | None:
     except OSError:
         return _started_without_proc(pid)
     fields = stat.rpartition(")")[2].split()
-    return None if fields[0] in "ZX" else f"{_boot_id()}:{fields[19]}"
+    if fields[0] not in "ZX":
+        return f"{_boot_id()}:{fields[19]}"
+    if child is not None:
+        child.wait()  # its last threads are ending
+    return None
 
 
 def _started_without_proc(pid: int) -> str | None:
