@@ -60,9 +60,10 @@ def test_misfire_decides_which_ticks_are_buffered_after_an_outage(
 
 @pytest.mark.parametrize("lost", [False, True])
 def test_buffered_ticks_of_an_ended_schedule_take_turns_under_a_limit(house: House, lost: bool) -> None:
+    overlap: Any = "buffer_all"
     scheduler = house.join()
     house.run(house.store.limits(SetLimit("queue:mail", running=5)))
-    house.submit(house.job(when=Schedule(every=600, overlap="buffer_all", misfire="run_all", max_runs=4)))
+    house.submit(house.job(when=Schedule(every=600, overlap=overlap, misfire="run_all", max_runs=4)))
     house.bed.pass_time(4 * 600 + 1)
     dispatches = house.claim(scheduler) + house.claim(scheduler)
     assert house.find("job") == []
