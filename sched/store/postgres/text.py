@@ -102,12 +102,13 @@ ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
 
 
 def alone(run: str) -> str:
-    """SQL that is true if a run must not overlap others of its job. `run` has the job's id as `id`.
+    """SQL that is true if a run must not overlap others of its job. `run` has its key as `id` and `tick`.
 
-    Once a schedule has ended, only its live runs know that they take turns.
+    Once a schedule has ended, only its runs know that they take turns: this run, or those that are held.
     """
     return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
-      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}') > 0))"""
+      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}') > 0
+        and (o.state = 'held' or o.scheduled_for = {run}.tick)))"""
 
 
 def only_alone(limits: str) -> str:

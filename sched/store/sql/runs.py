@@ -60,9 +60,9 @@ _FREE = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
 """Schedules that can continue, because their runs have ended."""
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
-_IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.ended_at.is_(None))
+_IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
 _IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}', autoescape=True))
-"""Once a schedule has ended, only its live runs know that they take turns."""
+"""Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
 
 
 @lru_cache(maxsize=100)
@@ -153,7 +153,8 @@ class Ledger(Jobs):
         alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
         if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
             alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
-        return {run.key: gates(known, run, alone=run.job_id in alone) for run in runs}
+        own = {run.key for run in runs if run.job_id in ended and f'["{JOB}' in (run.limits or "")}
+        return {run.key: gates(known, run, alone=run.job_id in alone or run.key in own) for run in runs}
 
     def _turns(self, now: datetime, most: int) -> Steps[Turns]:
         """The held runs that may start now."""
