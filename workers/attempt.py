@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 import traceback
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -12,12 +11,13 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.base.masks import mask_text
+from rota.sched.base.storable import clean
 from rota.sched.handlers.app import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.ledger import entry
 from rota.sched.model.policy import NO_POLICY, Retry
-from rota.sched.model.request import JSON_LIMIT
 from rota.sched.model.run import End
 from rota.sched.model.states import LOSSES_LIMIT
+from rota.workers import results
 
 if TYPE_CHECKING:
     from types import TracebackType
@@ -35,8 +35,6 @@ FORGIVEN = 20
 """So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
 _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
 """The longest message and the longest traceback of an error that the store keeps, in characters."""
-_NUL = re.compile(r"(?<!\\)((?:\\\\)*)\\u0000")
-"""Matches an escaped NUL in JSON text. After an odd number of backslashes, `\\u0000` is not one."""
 
 
 @dataclass(eq=False, slots=True)
@@ -201,18 +199,8 @@ def success(attempt: Attempt, value: Any = None) -> End:
 
     If the result cannot be stored, `reason` says why.
     """
-    if attempt.result is not None:
-        (value,) = attempt.result
-    if value is None:
-        return attempt.end("succeeded")
-    try:
-        text = json.dumps(value, ensure_ascii=False, allow_nan=False)
-    except (TypeError, ValueError, RecursionError) as error:
-        return attempt.end("succeeded", f"the result was not stored, because it is not JSON: {error}"[:_MESSAGE_LIMIT])
-    size = len(text.encode("utf-8", "replace"))
-    if size > JSON_LIMIT:
-        return attempt.end("succeeded", f"the result was not stored: it has {size} bytes, the limit is {JSON_LIMIT}")
-    return attempt.end("succeeded", result=clean_json(text))
+    text, reason = results.stored(value if attempt.result is None else attempt.result[0])
+    return attempt.end("succeeded", reason, result=text)
 
 
 def describe(attempt: int, error: BaseException, *, trace: str | None = None, after_commit: bool = False) -> str:
@@ -254,13 +242,3 @@ def _text(error: BaseException) -> str:
     except Exception as raised:  # noqa: BLE001 - a user's __str__
         return f"(its text raised {_name(raised)})"
     return clean(mask_text(text[: 4 * _MESSAGE_LIMIT]))[:_MESSAGE_LIMIT]
-
-
-def clean(text: str) -> str:
-    """Replaces characters that Postgres cannot store: NUL and lone surrogates."""
-    return text.replace("\x00", "\ufffd").encode("utf-8", "replace").decode()
-
-
-def clean_json(text: str) -> str:
-    """Replaces characters in JSON text that a jsonb column cannot store."""
-    return clean(_NUL.sub(r"\1\\ufffd", text))

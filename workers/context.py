@@ -7,30 +7,26 @@ import json
 import math
 import threading
 import time
-from contextlib import AsyncExitStack, ExitStack
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rota.sched.base import tracing
 from rota.sched.base.errors import Refused, Superseded, UsageError
+from rota.sched.base.storable import clean, clean_json
 from rota.sched.client.plans import all_or_none
-from rota.sched.handlers.context import CURRENT
-from rota.sched.handlers.hooks import enter
 from rota.sched.model.request import JSON_LIMIT, REASON_LIMIT, new_job
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
-from rota.workers.attempt import clean, clean_json, success
+from rota.workers import calling, results
+from rota.workers.attempt import success
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from contextlib import AbstractContextManager
     from typing import Unpack
 
     import sqlalchemy as sa
     from rota.sched.base.ids import RunKey
-    from rota.sched.handlers.app import Handler
     from rota.sched.member.heartbeat import Trust
     from rota.sched.model.job import Call, JobRef, NewJob
     from rota.sched.model.request import Options
@@ -63,37 +59,7 @@ class RunContext:
 
     def call(self) -> Any:
         """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""
-        handler, arguments = self._attempt.handler, self._attempt.arguments()
-        return self._acall(handler, arguments) if handler.is_async else self._call(handler, arguments)
-
-    def _call(self, handler: Handler[..., Any], arguments: dict[str, Any]) -> Any:
-        before = CURRENT.set(self)
-        try:
-            if not (handler.hooks or tracing.on()):
-                return handler.invoke(self, arguments)
-            with ExitStack() as stack:
-                stack.enter_context(self._span())
-                for hook in handler.hooks:
-                    stack.enter_context(hook(self))
-                return handler.invoke(self, arguments)
-        finally:
-            CURRENT.reset(before)
-
-    async def _acall(self, handler: Handler[..., Any], arguments: dict[str, Any]) -> Any:
-        before = CURRENT.set(self)
-        try:
-            if not (handler.hooks or tracing.on()):
-                return await handler.invoke(self, arguments)
-            async with AsyncExitStack() as stack:
-                stack.enter_context(self._span())
-                await enter(stack, handler.hooks, self)
-                return await handler.invoke(self, arguments)
-        finally:
-            CURRENT.reset(before)
-
-    def _span(self) -> AbstractContextManager[object]:
-        names = {"rota.run": self.idempotency_key, "rota.attempt": self.attempt, "rota.queue": self._attempt.job.queue}
-        return tracing.span(self.handler, self._attempt.policy.trace, names)
+        return calling.call(self, self._attempt)
 
     @property
     def cancelled(self) -> bool:
@@ -105,7 +71,7 @@ class RunContext:
         return self._transaction
 
     def result(self, value: Any) -> None:
-        json.dumps(value, allow_nan=False)
+        results.check(value)
         self._attempt.result = (value,)
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
