@@ -7,16 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import os
 import socket
-import threading
 import time
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
 
 from rota.sched.base.arguments import check_text
 from rota.sched.base.durations import seconds
-from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.base.errors import RotaError
 from rota.sched.base.explain import as_json
 from rota.sched.base.ids import split_run
 from rota.sched.client import dead, plans
@@ -28,6 +26,7 @@ from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store import open_store
 from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.shared import SharedAsyncLink, SharedLink
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once
 
@@ -46,7 +45,7 @@ if TYPE_CHECKING:
     from rota.sched.model.job import Call
     from rota.sched.model.policy import Duration
     from rota.sched.model.request import Options, Submittable
-    from rota.sched.store.protocol import Store, SyncLink
+    from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction, Work
     from rota.sched.store.views import JobView
     from rota.sched.timing.schedule import When
@@ -117,7 +116,8 @@ class Requests:
         Args:
             store_url: the URL of the store, as in ROTA_STORE.
             name: the name of this client in the records of changes and redrives. Default: `client@HOST`.
-            timeout: the time after which a request without an answer raises Unreachable.
+            timeout: the time after which a request without an answer raises Unreachable. An attempt to connect to Postgres gets
+                at least two seconds.
 
         Raises:
             UsageError: the URL is invalid.
@@ -436,17 +436,12 @@ class Client(Requests):
     """A client for submitting and managing jobs. `Client.open` creates one.
 
     Threads can share a client: it sends one request at a time. After a fork, the child process opens its own connection.
+    If a proxy or a restart has closed the connection, the next request opens a new one.
     """
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
         super().__init__(store, name, timeout)
-        self._inherited: list[SyncLink] = []
-        self._connect()
-
-    def _connect(self) -> None:
-        self._pid = os.getpid()
-        self._lock = threading.Lock()
-        self._link = self.store.link("client", self._timeout)
+        self._link = SharedLink(store, "client", self._timeout)
 
     def __enter__(self) -> Self:
         return self
@@ -456,9 +451,7 @@ class Client(Requests):
 
     def close(self) -> None:
         """Closes the connection. The next request opens a new one."""
-        self._after_fork()
-        with self._lock:
-            self._link.close()
+        self._link.close()
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one of the store's transactions on this client's connection."""
@@ -472,21 +465,7 @@ class Client(Requests):
             return time.sleep(order)
         if isinstance(order, tuple):
             return self.store.run_on(*order)
-        self._after_fork()
-        if not self._lock.acquire(timeout=self._timeout):
-            raise Unreachable(
-                "the store does not answer, and requests of this client's other threads are still waiting"
-            )
-        try:
-            return self._link.run(order)
-        finally:
-            self._lock.release()
-
-    def _after_fork(self) -> None:
-        """After a fork, opens a new connection. The child must neither use nor close the connection of its parent."""
-        if self._pid != os.getpid():
-            self._inherited.append(self._link)
-            self._connect()
+        return self._link.run(order)
 
 
 @_with_coroutines
@@ -496,12 +475,12 @@ class AsyncClient(Requests):
         async with AsyncClient.open("postgresql://rota:secret@127.0.0.1/rota") as client:
             await client.submit(send_invoice.call(invoice_id=7))
 
-    Tasks can share a client, but it belongs to one event loop.
+    Tasks can share a client, but it belongs to one event loop. After a fork, the child process opens its own connection.
     """
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
         super().__init__(store, name, timeout)
-        self._link = store.async_link("client", self._timeout)
+        self._link = SharedAsyncLink(store, "client", self._timeout)
 
     async def __aenter__(self) -> Self:
         return self

@@ -10,6 +10,7 @@ generator again, so every transaction must be safe to repeat.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial, wraps
@@ -44,6 +45,7 @@ class Transaction(Generic[T]):
     single: run without a transaction block, so each statement commits on its own.
     again: running it twice has the same effect as once, so the link may repeat it on a new connection.
     dry: roll back at the end. This returns the result without changing anything.
+    deadline: the monotonic time at which the link gives up, if that is before the end of its own time limit.
     """
 
     name: str
@@ -52,6 +54,7 @@ class Transaction(Generic[T]):
     single: bool = False
     again: bool = False
     dry: bool = False
+    deadline: float = math.inf
 
 
 def transaction(

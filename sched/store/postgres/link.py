@@ -7,12 +7,16 @@ A link begins a transaction as session.py describes, runs its steps and commits.
 block, which saves two round trips. After a deadlock or a serialization failure the link tries again, a limited number of times.
 It also creates a missing day of history. After a lost connection or a timeout the outcome is unknown. The link then raises
 Unreachable, and the caller decides whether to repeat the transaction.
+
+A proxy or a restart may close a connection between two transactions. The link then connects again. The first statement shows
+this, unless it commits on its own and must not run twice. In that case the link tests the connection before it sends the statement.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
+import selectors
 import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -31,11 +35,20 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 CONNECT_SECONDS = 10
+IDLE_SECONDS = 1.0
+"""A connection that was idle for longer is tested with a round trip, because some proxies drop connections without a word."""
 _TRIES = 6
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+
+
+class _SilenceError(psycopg.InterfaceError):
+    """The server has not answered in time. The asyncio driver would report a TimeoutError as a closed connection."""
+
+
 # A read-only session is connected to a standby, or to a former primary. A new connection finds the current primary.
 _LOST = (psycopg.OperationalError, psycopg.InterfaceError, errors.ReadOnlySqlTransaction, OSError)
 _NOT_WRITTEN = (errors.ReadOnlySqlTransaction, errors.DiskFull)
-_LATE = (TimeoutError, errors.ConnectionTimeout, errors.QueryCanceled)
+_LATE = (TimeoutError, _SilenceError, errors.ConnectionTimeout, errors.QueryCanceled)
 _TEMPORARY = {"08", "25", "40", "53", "55", "57", "58"}
 """Classes of temporary SQLSTATEs: lost connections, standbys, lack of resources, shutdowns and timeouts."""
 
@@ -82,7 +95,7 @@ def _outage(error: Exception) -> str:
         return f"the store is read-only: {line}; {hint}"
     if isinstance(error, errors.DiskFull):
         return f"the store cannot write: {line}; free some disk space"
-    if isinstance(error, TimeoutError):
+    if isinstance(error, (TimeoutError, _SilenceError)):
         return "the store does not answer: is its host overloaded, or does a commit wait for a standby?"
     return f"the store cannot be reached: {line}; is Postgres running, and is ROTA_STORE right?"
 
@@ -108,7 +121,7 @@ def _missing_days() -> Steps[None]:
 
 
 class _Waiting:
-    """A connection that raises TimeoutError if it still waits for the server at `deadline` (monotonic time).
+    """A connection that raises an error if it still waits for the server at `deadline` (monotonic time).
 
     It does not cancel the statement. A frozen server would not respond to that, and a commit that waits for a standby would
     then succeed without the standby.
@@ -123,7 +136,7 @@ class _Waiting:
             while True:
                 ready = yield gen.send(ready)
                 if not ready and time.monotonic() > self.deadline:
-                    raise TimeoutError
+                    raise _SilenceError
         except StopIteration as done:
             value: T = done.value
             return value
@@ -144,6 +157,7 @@ class _Link:
 
     _connection: Any = None
     _session: Session
+    _used_at = 0.0
 
     def __init__(self, url: str, purpose: str, seconds: float, kind: type[_Connection | _AsyncConnection]) -> None:
         self._url = url
@@ -186,19 +200,31 @@ class _Link:
         kept = self._kept
         connection = yield from self._open(deadline)
         autocommit = self._session.autocommit(txn)
+        harmless = True
         try:
             if autocommit:
+                if kept and not txn.again and self._in_doubt():
+                    yield connection.execute("", prepare=False)
+                self._used_at, harmless = time.monotonic(), txn.again
                 return (yield from self._autocommit(connection, txn))
             yield connection.execute(self._session.begin(txn), prepare=False)
         except psycopg.OperationalError:
-            # The connection may have been lost since its last use. Nothing has been written yet if only `begin` failed.
-            if not kept or (autocommit and not txn.again):
+            # The connection may have been lost since its last use. Nothing has been written if the test or `begin` failed.
+            if not kept or not harmless:
                 raise
             yield from self._drop()
             return (yield from self._once(txn, deadline))
         value = yield from driving(connection, txn.steps())
         yield connection.execute("rollback" if txn.dry else "commit", prepare=False)
         return value
+
+    def _in_doubt(self) -> bool:
+        """Whether the connection may be closed. A server sends nothing between two requests, except its farewell."""
+        if time.monotonic() - self._used_at > IDLE_SECONDS:
+            return True
+        with _Selector() as selector:
+            selector.register(self._connection.fileno(), selectors.EVENT_READ)
+            return bool(selector.select(0))
 
     def _autocommit(self, connection: Any, txn: Transaction[T]) -> Work[T]:
         """Runs a transaction without a transaction block."""
@@ -248,7 +274,7 @@ class AsyncLink(_Link):
 
     async def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
-        deadline = time.monotonic() + self._seconds
+        deadline = min(txn.deadline, time.monotonic() + self._seconds)
         try:
             async with asyncio.timeout(self._seconds):
                 await self._lock.acquire()
@@ -277,7 +303,7 @@ class Link(_Link):
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
-        return run_now(self._transact(txn, time.monotonic() + self._seconds))
+        return run_now(self._transact(txn, min(txn.deadline, time.monotonic() + self._seconds)))
 
     def connection(self) -> psycopg.Connection[Any]:
         """The connection, opened if necessary."""

@@ -1,19 +1,27 @@
 """Links to an SQL database. All are synchronous underneath, and an `AsyncLink` runs its transactions in a thread.
 
 SQLite has one writer at a time. So the links of a process take turns with a lock, which is faster than SQLite's own polling.
-Other processes, and the transactions of handlers, wait in SQLite.
+If another process or a handler's transaction has locked the file, a link gives up its turn and tries again.
+
+An SQLite connection must not be open during a fork. The child would believe that it holds its parent's file locks, and
+could write to a log that the parent has deleted. So a fork waits for the turn, and closes the connections of all links.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
+import time
+import weakref
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.store.sql import waits
 from sqlalchemy import exc
 
 if TYPE_CHECKING:
@@ -48,14 +56,31 @@ def note_writers(engine: sa.Engine) -> None:
         sa.event.listen(engine, event, listener)
 
 
+_TURN = threading.RLock()
+"""A link holds this lock while it uses SQLite."""
+_OPEN: weakref.WeakSet[Link] = weakref.WeakSet()
+"""The links that have opened an SQLite file."""
+
+
+def _before_fork() -> None:
+    _TURN.acquire()
+    while _OPEN:
+        _OPEN.pop().close()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_before_fork, after_in_parent=_TURN.release, after_in_child=_TURN.release)
+
+
 class Link:
     """A connection for one purpose. Do not share it between threads."""
 
-    def __init__(self, engine: sa.Engine, turn: threading.Lock | None, seconds: float) -> None:
+    def __init__(self, engine: sa.Engine, seconds: float) -> None:
         self._engine = engine
-        self._turn = turn
-        self._seconds = seconds
+        self._sqlite = engine.name == "sqlite"
+        self.seconds = seconds
         self._connection: sa.Connection | None = None
+        self._committing = False
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
@@ -64,40 +89,76 @@ class Link:
                 "this thread has a transaction open in the SQLite store, for which any other connection would wait: "
                 "pass its connection along, or do this before or after it"
             )
-        if self._turn is not None and not self._turn.acquire(timeout=self._seconds):
-            raise Unreachable(f"the store was busy for {self._seconds:g} s: does a handler keep a transaction open?")
-        try:
-            return self._run(txn)
-        finally:
-            if self._turn is not None:
-                self._turn.release()
+        deadline = min(txn.deadline, time.monotonic() + self.seconds)
+        return self._in_turn(txn, deadline) if self._sqlite else self._run(txn, deadline)
 
-    def _run(self, txn: Transaction[T]) -> T:
-        for tries in range(1, TRIES + 1):
+    def _in_turn(self, txn: Transaction[T], deadline: float) -> T:
+        """Runs a transaction as soon as the SQLite file is free."""
+        pause = 0.001
+        while (left := deadline - time.monotonic()) > 0 and _TURN.acquire(timeout=left):
             try:
-                return self._once(txn)
+                return self._run(txn, deadline)
+            except _LockedError:
+                pause = min(2 * pause, 0.05)
+            finally:
+                _TURN.release()
+            time.sleep(pause)
+        raise _late(f"the store was busy for {self.seconds:g} s (database is locked): is a transaction kept open?")
+
+    def _run(self, txn: Transaction[T], deadline: float) -> T:
+        for tries in range(1, TRIES + 1):
+            kept, self._committing = self._connection is not None, False
+            try:
+                return self._once(txn, deadline)
             except exc.DBAPIError as error:
-                if error.connection_invalidated:
-                    self.close()
-                if tries == TRIES or not _collided(error) or _locked(error):  # SQLite has already waited
+                if _locked(error):
+                    raise _LockedError from error
+                if not self._sqlite and time.monotonic() >= deadline:
+                    late = _late(f"the store did not answer in {self.seconds:g} s: is it overloaded, or a row locked?")
+                    late.unknown = self._committing
+                    raise late from error
+                # The connection may have been closed since its last use. Nothing is written before the commit.
+                closed = kept and error.connection_invalidated and not self._committing
+                if tries == TRIES or not (closed or _collided(error)):
                     raise translate(error) from error
+            finally:
+                if self._connection is not None and self._connection.invalidated:
+                    self.close()
         raise AssertionError("unreachable")
 
-    def _once(self, txn: Transaction[T]) -> T:
-        if self._connection is None:
-            self._connection = self._engine.connect()
-        with self._connection.begin() as transaction:
-            value = drive(self._connection, txn.steps())
+    def _once(self, txn: Transaction[T], deadline: float) -> T:
+        connection = self._connection or self._open(deadline)
+        with connection.begin() as transaction:
+            value = drive(connection, waits.limited(connection, txn.steps(), deadline))
             if txn.dry:
                 transaction.rollback()
+            self._committing = not txn.dry
         return value
+
+    def _open(self, deadline: float) -> sa.Connection:
+        self._connection = waits.connect(self._engine, deadline)
+        if self._sqlite:
+            _OPEN.add(self)
+        else:  # otherwise SQLAlchemy would roll back and close the connection when a forked child exits
+            self._connection.detach()
+        return self._connection
 
     def close(self) -> None:
         """Closes the connection. The next `run` opens it again."""
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            with suppress(exc.DBAPIError):
+        with _TURN if self._sqlite else nullcontext(), suppress(exc.DBAPIError):
+            connection, self._connection = self._connection, None
+            if connection is not None:
                 connection.close()
+
+
+class _LockedError(Exception):
+    """Another connection is writing to the SQLite file."""
+
+
+def _late(message: str) -> Unreachable:
+    error = Unreachable(message)
+    error.late = True
+    return error
 
 
 class AsyncLink:
@@ -110,6 +171,7 @@ class AsyncLink:
     async def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         self._thread = self._thread or ThreadPoolExecutor(1, "store")
+        txn = replace(txn, deadline=time.monotonic() + self._link.seconds)  # the wait for the thread counts
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._link.run, txn)
 
     async def close(self) -> None:

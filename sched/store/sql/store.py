@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import threading
 import uuid
 from contextlib import contextmanager, suppress
 from functools import cached_property
@@ -18,6 +17,7 @@ from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.link import AsyncLink, Link, drive, is_outage, note_writers, translate, translated
 from rota.sched.store.sql.reading import Reading
+from rota.sched.store.sql.waits import limit_connecting
 from rota.sched.store.transaction import Query, Steps, transaction
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, create_async_engine
@@ -73,21 +73,30 @@ class SqlStore(Reading):
         if self.dialect == "sqlite" and self._url.database in {None, "", ":memory:"}:
             raise UsageError(f"store URL {shown(url)}: an SQLite store needs a file, as in sqlite:///jobs.db")
         self.masked_url = mask(url)
-        self._turn = threading.Lock() if self.dialect == "sqlite" else None
 
     # Connections.
 
     @cached_property
     def _engine(self) -> sa.Engine:
-        options = self.engine_options(50)
-        if self._driver(0).get_driver_name() == "pymysql":  # it would wait for a silent server without end
-            options["connect_args"] = {"read_timeout": PATIENCE, "write_timeout": PATIENCE}
-        return self._prepared(self._create(sa.create_engine, 0, options))
+        """The engine for the schema."""
+        waiting = {"read_timeout": PATIENCE, "write_timeout": PATIENCE}  # PyMySQL would wait without end
+        return self._unpooled({"connect_args": waiting} if self._driver(0).get_driver_name() == "pymysql" else {})
+
+    @cached_property
+    def _link_engine(self) -> sa.Engine:
+        engine = self._unpooled({})
+        limit_connecting(engine)
+        return engine
+
+    def _unpooled(self, more: dict[str, Any]) -> sa.Engine:
+        """An engine that keeps no connection, so that a forked child finds none of its parent's."""
+        options = {key: value for key, value in self.engine_options(1).items() if not key.startswith(("pool", "max_"))}
+        return self._prepared(self._create(sa.create_engine, 0, options | more | {"poolclass": sa.NullPool}))
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
         """A new connection, opened at first use. It gives up a transaction after `seconds`."""
         del purpose
-        return Link(self._engine, self._turn, seconds)
+        return Link(self._link_engine, seconds)
 
     def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
         """The asyncio twin of `link`."""
@@ -118,7 +127,7 @@ class SqlStore(Reading):
         """A pool of `size` connections for the transactions of handlers."""
         del purpose
         engine = self._prepared(self._create(sa.create_engine, 0, self.engine_options(size)))
-        if self._turn is not None:
+        if self.dialect == "sqlite":
             note_writers(engine)
         return engine
 
@@ -167,9 +176,7 @@ class SqlStore(Reading):
         cursor.close()
 
     def close(self) -> None:
-        """Closes the connections of all links."""
-        if "_engine" in vars(self):
-            self._engine.dispose()
+        """Does nothing: callers close the links and engines that they opened."""
 
     # Transactions of handlers and callers.
 

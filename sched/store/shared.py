@@ -1,0 +1,78 @@
+"""Links that users' code can share: between threads or tasks, and across a fork. They work with every store.
+
+Each process gets its own link. A child keeps a reference to the link of its parent, and neither uses nor closes it.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from dataclasses import replace
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from rota.sched.base.errors import Unreachable
+from rota.sched.store.protocol import PATIENCE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
+
+T = TypeVar("T")
+
+
+class _PerProcess(Generic[T]):
+    """A value that each process makes for itself."""
+
+    def __init__(self, make: Callable[[], T]) -> None:
+        self._make = make
+        self._made = {os.getpid(): make()}
+
+    def get(self) -> T:
+        pid = os.getpid()
+        return self._made.get(pid) or self._made.setdefault(pid, self._make())
+
+
+class SharedLink:
+    """A link for many threads. Their transactions run one after the other, and the wait counts towards `seconds`."""
+
+    def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
+        self._seconds = seconds
+        self._own = _PerProcess(lambda: (store.link(purpose, seconds), threading.Lock()))
+
+    def run(self, txn: Transaction[T]) -> T:
+        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
+        link, lock = self._own.get()
+        if not lock.acquire(blocking=False):
+            txn = replace(txn, deadline=time.monotonic() + self._seconds)
+            if not lock.acquire(timeout=self._seconds):
+                error = Unreachable("the store does not answer, and requests of other threads are still waiting")
+                error.late = True
+                raise error
+        try:
+            return link.run(txn)
+        finally:
+            lock.release()
+
+    def close(self) -> None:
+        """Closes the connection of this process. The next `run` opens it again."""
+        link, lock = self._own.get()
+        with lock:
+            link.close()
+
+
+class SharedAsyncLink:
+    """The asyncio twin, for many tasks."""
+
+    def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
+        self._own = _PerProcess(lambda: store.async_link(purpose, seconds))
+
+    async def run(self, txn: Transaction[T]) -> T:
+        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
+        return await self._own.get().run(txn)
+
+    async def close(self) -> None:
+        """Closes the connection of this process. The next `run` opens it again."""
+        await self._own.get().close()
