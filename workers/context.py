@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-import threading
 import time
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
@@ -16,6 +15,7 @@ from rota.sched.base.errors import Refused, Superseded, UsageError
 from rota.sched.base.storable import clean, clean_json
 from rota.sched.client.plans import all_or_none
 from rota.sched.model.request import JSON_LIMIT, REASON_LIMIT, new_job
+from rota.sched.store.shared import SharedAsyncLink, SharedLink
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers import calling, results
@@ -205,9 +205,8 @@ class Pools:
     def __init__(self, store: Store, concurrency: int) -> None:
         self.store = store
         self._size = min(20, concurrency)
-        self._link = store.link("handlers")
-        self._async_link = store.async_link("handlers")
-        self._lock = threading.Lock()
+        self._link = SharedLink(store, "handlers")
+        self._async_link = SharedAsyncLink(store, "handlers")
 
     @cached_property
     def engine(self) -> sa.Engine:
@@ -224,8 +223,7 @@ class Pools:
         return self.async_engine
 
     def run(self, txn: Transaction[T]) -> T:
-        with self._lock:
-            return self._link.run(txn)
+        return self._link.run(txn)
 
     async def arun(self, txn: Transaction[T]) -> T:
         return await self._async_link.run(txn)
