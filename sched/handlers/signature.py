@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Union
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import as_json, check_json, fault, is_simple, linked
+from rota.sched.handlers.callables import declared
 from rota.sched.handlers.context import Context
 
 if TYPE_CHECKING:
@@ -82,7 +83,7 @@ def _hint(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
     """
     if parameter.annotation is parameter.empty:
         return Any
-    names = getattr(inspect.unwrap(function), "__globals__", {})
+    names = getattr(declared(function), "__globals__", {})
     holder = types.SimpleNamespace(__annotations__={parameter.name: parameter.annotation})
     try:
         return typing.get_type_hints(holder, globalns=names, include_extras=True)[parameter.name]

@@ -1,0 +1,32 @@
+"""Looks through partials, callable objects and decorators, to the function that a handler or hook really runs."""
+
+from __future__ import annotations
+
+import inspect
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+def called(function: Any) -> Any:
+    """The function that a call enters first: that of a partial, or the method `__call__` of an object."""
+    while isinstance(function, partial):
+        function = function.func
+    method = type(function).__call__ if callable(function) else None
+    return method if inspect.isfunction(method) and not inspect.iscoroutinefunction(function) else function
+
+
+def declared(function: Any) -> Any:
+    """The function that has the parameters and their annotations. It is below all decorators that use `functools.wraps`."""
+    function = inspect.unwrap(function)
+    inner = function.func if isinstance(function, partial) else called(function)
+    return function if inner is function else declared(inner)
+
+
+def name_of(function: Callable[..., Any]) -> str:
+    """The name of a function, of the function in a partial, or of the class of a callable object."""
+    if isinstance(function, partial) and not hasattr(function, "__name__"):
+        return name_of(function.func)
+    return getattr(function, "__name__", type(function).__name__)
