@@ -6,6 +6,8 @@ import logging
 import re
 import sys
 import time
+from functools import wraps
+from typing import Any
 
 from rota.cli.output import json_line, shown
 from rota.sched.base.masks import mask_text
@@ -32,7 +34,8 @@ class LineFormatter(logging.Formatter):
         if (ctx := current_run()) is not None:
             found |= {"run": ctx.idempotency_key, "handler": ctx.handler}
         if record.exc_info:
-            found["traceback"] = mask_text(self.formatException(record.exc_info)[-2 * _LIMIT :])[-_LIMIT:]
+            text = record.exc_text or self.formatException(record.exc_info)
+            found["traceback"] = mask_text(text[-2 * _LIMIT :])[-_LIMIT:]
         return found
 
     def format(self, record: logging.LogRecord) -> str:
@@ -52,10 +55,54 @@ def _quoted(value: str) -> str:
     return value if _PLAIN.fullmatch(value) else json_line(value)
 
 
+class _Stderr(logging.StreamHandler):  # type: ignore[type-arg]
+    """Rota's handler of the root logger."""
+
+
 def configure(level: str, *, as_json: bool = False) -> None:
-    """Sets up the root logger. Libraries log only warnings and errors. The broker link sets the level of pika."""
-    handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(JsonFormatter() if as_json else LineFormatter())
-    logging.basicConfig(level=level.upper(), handlers=[handler], force=True)
+    """Sets up the root logger, unless the program has done so, as Django does. The app can replace this setup later.
+
+    Libraries log only warnings and errors. The broker link sets the level of pika.
+    """
+    if _remove_own_handler() or not logging.root.handlers:
+        handler = _Stderr(sys.stderr)
+        handler.setFormatter(JsonFormatter() if as_json else LineFormatter())
+        logging.root.addHandler(handler)
+        logging.root.setLevel(level.upper())
+        logging.basicConfig = _basic_config
     for name in ("aio_pika", "aiormq", "alembic", "asyncio", "sqlalchemy"):
-        logging.getLogger(name).setLevel(logging.WARNING)
+        if (library := logging.getLogger(name)).level == logging.NOTSET:
+            library.setLevel(logging.WARNING)
+
+
+def configure_member(level: str, *, as_json: bool = False) -> None:
+    """Sets up logging in a process of a member. A level other than the default holds for Rota even if the app sets its own."""
+    from rota.sched.member.lifecycle import enable_own_loggers  # noqa: PLC0415 - keeps `rota --help` fast
+
+    configure(level, as_json=as_json)
+    enable_own_loggers()
+    if level.lower() != "info":
+        logging.getLogger("rota").setLevel(level.upper())
+
+
+def _remove_own_handler() -> bool:
+    """Returns whether the root logger had Rota's handler."""
+    own = [each for each in logging.root.handlers if isinstance(each, _Stderr)]
+    for handler in own:
+        logging.root.removeHandler(handler)
+    return bool(own)
+
+
+_python_basic_config = logging.basicConfig
+
+
+@wraps(_python_basic_config)
+def _basic_config(**options: Any) -> None:
+    # Python's function does nothing if the root logger has a handler. Rota cannot add its own after the app's import instead: a
+    # plain `logging.info()` would install Python's default format, and hooks come later still.
+    if all(isinstance(each, _Stderr) for each in logging.root.handlers):
+        if options.keys() - {"level"}:
+            _remove_own_handler()
+        elif options.get("level") is not None:
+            logging.root.setLevel(options["level"])
+    _python_basic_config(**options)

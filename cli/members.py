@@ -99,16 +99,17 @@ def worker(
     queues = tuple(queue or ()) or None
     settings = _start("store", "broker", "app", app=app, queues=queues, **options)
     from rota.workers.family import run_children  # noqa: PLC0415
+    from rota.workers.service import run_worker  # noqa: PLC0415
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
-    _load(settings)
+    loaded = _load(settings)
     if settings.processes > 1:
         raise typer.Exit(run_children(settings, partial(work, prepare)))
-    raise typer.Exit(work(prepare, settings))
+    raise typer.Exit(run_worker(settings, loaded, prepare))
 
 
 def work(prepare: Callable[[], None], settings: Settings) -> int:
-    """Runs one worker process. `prepare` is called first, there and in each process of an isolated handler."""
+    """Runs one of several worker processes. `prepare` is called first, there and in each process of an isolated handler."""
     from rota.workers.service import run_worker  # noqa: PLC0415
 
     prepare()
@@ -131,11 +132,14 @@ def _prepare(log_level: str, *, as_json: bool) -> None:
     from rota.sched.member.lifecycle import hide_environment  # noqa: PLC0415
 
     hide_environment()
-    logs.configure(log_level, as_json=as_json)
+    logs.configure_member(log_level, as_json=as_json)
     deprecation.outlet.set(deprecation.log_once)
 
 
 def _load(settings: Settings) -> Any:
     from rota.sched.handlers.app import load_app  # noqa: PLC0415
+    from rota.sched.member.lifecycle import enable_own_loggers  # noqa: PLC0415
 
-    return load_app(settings.app)
+    app = load_app(settings.app)
+    enable_own_loggers()
+    return app

@@ -12,14 +12,16 @@ import threading
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import RotaError
-from rota.sched.member.lifecycle import Backoff
+from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from multiprocessing.connection import Connection
     from multiprocessing.context import SpawnProcess
     from multiprocessing.process import BaseProcess
 
@@ -27,8 +29,35 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-REFUSED = 64
-"""The offset that a process adds to its exit code if it could not start its worker."""
+
+class _Place:
+    """The place of one worker. It replaces a process that has ended, after a pause that grows while the processes end early.
+
+    healthy: a process that has lived for this many seconds did not end early.
+    """
+
+    def __init__(self, spawn: Callable[[], SpawnProcess], healthy: float) -> None:
+        self._spawn = spawn
+        self._healthy = healthy
+        self._backoff = Backoff(0.5, 30.0)
+        self._start()
+
+    def _start(self) -> None:
+        self.process = self._spawn()
+        self._began = time.monotonic()
+        self.due: float | None = None
+        """The time at which the next process starts. None while the process lives."""
+
+    def tend(self) -> None:
+        """Notices the end of the process, and starts the next one when it is due."""
+        now, process = time.monotonic(), self.process
+        if self.due is None and process.exitcode is not None:
+            log.error("worker process %s ended with exit code %s; starting another", process.pid, process.exitcode)
+            if now - self._began >= self._healthy:
+                self._backoff.reset()
+            self.due = now + self._backoff.pause()
+        elif self.due is not None and self.due <= now:
+            self._start()
 
 
 def run_children(settings: Settings, child: Callable[[Settings], int]) -> int:
@@ -40,24 +69,23 @@ def run_children(settings: Settings, child: Callable[[Settings], int]) -> int:
     not migrated, all workers end, and its exit code is returned.
     """
     stopping = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
+    for number in STOP_SIGNALS:
         signal.signal(number, lambda *_: stopping.set())
-    children = [_spawn(settings, child) for _ in range(settings.processes)]
-    first = frozenset(children)
+    refusals, refuse = mp.Pipe(duplex=False)  # an exit code would not do: a handler can exit with any
+    places = [_Place(partial(_spawn, settings, child, refuse), settings.lease) for _ in range(settings.processes)]
+    first = {place.process.pid for place in places}
     refused = 0
-    backoff = Backoff(0.5, 30.0)
-    while not stopping.wait(0.2):
-        for n, process in enumerate(children):
-            if process in first and (process.exitcode or 0) > REFUSED:
-                refused = (process.exitcode or 0) - REFUSED
-                stopping.set()
-            elif process.exitcode is not None:
-                log.error("worker process %s ended with exit code %s; starting another", process.pid, process.exitcode)
-                if stopping.wait(backoff.pause()):
-                    break
-                children[n] = _spawn(settings, child)
+    while not (refused or stopping.wait(0.2)):
+        if refusals.poll():
+            pid, code = refusals.recv()
+            refused = code if pid in first else 0
+        else:
+            for place in places:
+                place.tend()
+    children = [place.process for place in places if place.due is None]
     _drain(children, settings.drain_timeout)
-    return refused or max((abs(process.exitcode or 0) for process in children), default=0)
+    # SIGTERM kills a worker only before it has joined or after it has left.
+    return refused or max((abs(p.exitcode or 0) for p in children if p.exitcode != -signal.SIGTERM), default=0)
 
 
 def _drain(children: list[SpawnProcess], seconds: float) -> None:
@@ -73,21 +101,22 @@ def _drain(children: list[SpawnProcess], seconds: float) -> None:
             process.join()
 
 
-def _spawn(settings: Settings, child: Callable[[Settings], int]) -> SpawnProcess:
+def _spawn(settings: Settings, child: Callable[[Settings], int], refuse: Connection) -> SpawnProcess:
     one = replace(settings, processes=1)
-    process = mp.get_context("spawn").Process(target=_live, args=(one, child, list(sys.path)))
+    process = mp.get_context("spawn").Process(target=_live, args=(one, child, list(sys.path), refuse))
     process.start()
     return process
 
 
-def _live(settings: Settings, child: Callable[[Settings], int], path: list[str]) -> None:
+def _live(settings: Settings, child: Callable[[Settings], int], path: list[str], refuse: Connection) -> None:
     sys.path[:] = path
-    die_with_parent()
+    begin_as_child()
     try:
         status = child(settings)
     except RotaError as error:
         log.error("this worker cannot start: %s", error)  # noqa: TRY400 - the message contains the remedy
-        status = REFUSED + error.exit_code
+        status = error.exit_code
+        refuse.send((os.getpid(), status))
     sys.exit(status)
 
 
@@ -104,6 +133,12 @@ def kill_session(leader: int) -> list[int]:
                 living.append(int(path.parent.name))
                 os.kill(living[-1], signal.SIGKILL)
     return living
+
+
+def begin_as_child() -> None:
+    """Prepares a process that Rota has started for handlers."""
+    die_with_parent()
+    mp.set_start_method(None, force=True)  # it has inherited Rota's "spawn", but the choice is the app's
 
 
 def die_with_parent() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import logging
+import math
 import os
 import random
 import signal
@@ -17,19 +18,50 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-def stop_on_signals() -> asyncio.Event:
-    """Returns an event that SIGTERM and SIGINT set. A second signal kills the process as usual."""
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+
+
+class Interrupted(KeyboardInterrupt):
+    """A user has pressed Ctrl-C. A KeyboardInterrupt of another class comes from code that raised it."""
+
+
+def interrupt(*_: object) -> NoReturn:
+    """A handler for SIGINT."""
+    raise Interrupted
+
+
+def stop_on_signals(echo: float = 1.0) -> asyncio.Event:
+    """Returns an event that SIGTERM and SIGINT set. A second signal ends the process as usual.
+
+    echo: for this many seconds, a further SIGTERM counts as the same request. A signal to a process group arrives twice if a
+        parent such as `timeout` or `uv run` passes it on.
+    """
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
+    seen: set[signal.Signals] = set()
 
     def on_signal(number: signal.Signals) -> None:
+        if number in seen:
+            return
+        seen.add(number)
         log.info("stopping: %s", number.name)
         stop.set()
-        loop.remove_signal_handler(number)
+        if number == signal.SIGINT:
+            loop.remove_signal_handler(number)
+            signal.signal(number, interrupt)
+        elif echo < math.inf:
+            loop.call_later(echo, loop.remove_signal_handler, number)
 
-    for number in (signal.SIGTERM, signal.SIGINT):
+    for number in STOP_SIGNALS:
         loop.add_signal_handler(number, on_signal, number)
     return stop
+
+
+def enable_own_loggers() -> None:
+    """Enables the loggers of Rota. By default, `dictConfig` and `fileConfig` disable all loggers that exist before the call."""
+    for name, logger in logging.root.manager.loggerDict.copy().items():
+        if name.startswith("rota.") and isinstance(logger, logging.Logger):
+            logger.disabled = False
 
 
 class Backoff:

@@ -1,7 +1,10 @@
 import asyncio
+import signal
 
 import pytest
-from rota.sched.member.lifecycle import set_within
+from rota.sched.member.lifecycle import STOP_SIGNALS, set_within, stop_on_signals
+
+from tests.waiting import until_async
 
 
 async def test_set_within_returns_whether_the_event_was_set_in_time():
@@ -20,3 +23,17 @@ async def test_a_cancel_that_coincides_with_the_event_is_not_swallowed():
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
+
+
+@pytest.mark.parametrize(("echo", "kills"), [(3600.0, False), (0.0, True)])
+async def test_a_second_sigterm_kills_only_after_the_time_of_an_echo(echo, kills):
+    before = {number: signal.getsignal(number) for number in STOP_SIGNALS}
+    try:
+        stop = stop_on_signals(echo)
+        signal.raise_signal(signal.SIGTERM)
+        await stop.wait()
+        assert await until_async(lambda: (signal.getsignal(signal.SIGTERM) is signal.SIG_DFL) == kills)
+    finally:
+        for number, handler in before.items():
+            asyncio.get_running_loop().remove_signal_handler(number)
+            signal.signal(number, handler)
