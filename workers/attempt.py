@@ -74,6 +74,7 @@ class Attempt:
     released: a drain has handed the run back.
     dropped: this worker was declared dead.
     sent: the end was sent before, but the response was lost.
+    error: the exception that has killed the run, until the store has its end.
     progress, checkpoint: JSON text.
     """
 
@@ -95,6 +96,7 @@ class Attempt:
     dropped: bool = False
     sent: bool = False
     result: tuple[Any] | None = None
+    error: BaseException | None = None
     progress: str | None = None
     checkpoint: str | None = None
 

@@ -7,15 +7,15 @@ entry, and the next worker therefore runs it in a separate process.
 
 from __future__ import annotations
 
-import asyncio
 import sys
 import threading
+import traceback
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Heartbeat, stack
 from rota.sched.model.ledger import entry
 from rota.workers.attempt import describe
+from rota.workers.loops import run_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -30,12 +30,8 @@ class LoopBlocked(Exception):  # noqa: N818 - describes the event
 def blocker() -> Attempt | None:
     """Returns the attempt that the event loop of the main thread is executing. Call this from another thread."""
     frame = sys._current_frames().get(threading.main_thread().ident or 0)  # noqa: SLF001 - there is no other way
-    while frame is not None:
-        if frame.f_code is asyncio.Handle._run.__code__:  # noqa: SLF001 - as above
-            ctx = frame.f_locals["self"]._context.get(CURRENT)  # noqa: SLF001 - as above
-            return ctx and ctx._attempt  # type: ignore[no-any-return]  # noqa: SLF001 - a RunContext
-        frame = frame.f_back
-    return None
+    ctx: Any = frame and run_of(each for each, _ in traceback.walk_stack(frame))
+    return ctx and ctx._attempt  # type: ignore[no-any-return]  # noqa: SLF001 - a RunContext
 
 
 class WorkerHeartbeat(Heartbeat):

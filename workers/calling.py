@@ -1,23 +1,60 @@
-"""Calls the handler of an attempt, inside the hooks of its app."""
+"""Calls the handler of an attempt, inside the hooks of its app and with context variables of its own.
+
+A sync function can return a coroutine, as a plain decorator above `async def` does. Only the call shows this, because the decorator
+may as well use `asyncio.run`. So the function runs in a thread, which then waits while the event loop runs the coroutine.
+"""
 
 from __future__ import annotations
 
+import decimal
+import os
 from contextlib import AsyncExitStack, ExitStack
+from contextvars import Context as Variables
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
+from rota.workers import unfinished
+from rota.workers.forks import end_fork
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
     from contextlib import AbstractContextManager
 
     from rota.sched.handlers.context import Context
     from rota.workers.attempt import Attempt
 
+    Wait = Callable[[Attempt, Coroutine[Any, Any, Any]], Any]
+
+_WAIT: ContextVar[Wait] = ContextVar("wait")
+
+
+class Origin:
+    """The context variables with which each run begins: those that the app has set at its import and in its worker hooks.
+
+    wait: runs a coroutine in the event loop for a sync handler, and returns its value.
+    """
+
+    def __init__(self, variables: Variables, wait: Wait) -> None:
+        self._variables = variables.copy()
+        self._variables.run(_WAIT.set, wait)
+        self._decimal = next((each for each in variables.values() if type(each) is decimal.Context), None)
+
+    def copy(self) -> Variables:
+        """Returns the variables for one run."""
+        variables = self._variables.copy()
+        if self._decimal is not None:  # programs change it in place: `getcontext().prec = 2`
+            variables.run(decimal.setcontext, self._decimal.copy())
+        return variables
+
 
 def call(ctx: Context, attempt: Attempt) -> Any:
-    """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""
+    """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async.
+
+    The call, or else the coroutine, has to run in the variables of an `Origin.copy`.
+    """
     return (_acall if attempt.handler.is_async else _call)(ctx, attempt, attempt.arguments())
 
 
@@ -25,12 +62,12 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     handler, before = attempt.handler, CURRENT.set(ctx)
     try:
         if not (handler.hooks or tracing.on()):
-            return handler.invoke(ctx, arguments)
+            return _invoke(ctx, attempt, arguments)
         with ExitStack() as stack:
             stack.enter_context(_span(ctx, attempt))
             for hook in handler.hooks:
                 stack.enter_context(hook(ctx))
-            return handler.invoke(ctx, arguments)
+            return _invoke(ctx, attempt, arguments)
     finally:
         CURRENT.reset(before)
 
@@ -39,13 +76,49 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
     handler, before = attempt.handler, CURRENT.set(ctx)
     try:
         if not (handler.hooks or tracing.on()):
-            return await handler.invoke(ctx, arguments)
+            return await _ainvoke(ctx, attempt, arguments)
         async with AsyncExitStack() as stack:
             stack.enter_context(_span(ctx, attempt))
             await enter(stack, handler.hooks, ctx)
-            return await handler.invoke(ctx, arguments)
+            return await _ainvoke(ctx, attempt, arguments)
     finally:
         CURRENT.reset(before)
+
+
+def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    with _NoForkLeaves():
+        value = attempt.handler.invoke(ctx, arguments)
+    if type(value) not in unfinished.PLAIN:
+        if unfinished.awaitable(value):
+            value = _WAIT.get()(attempt, _continue_in_loop(ctx, attempt, value))
+        unfinished.refuse(attempt.handler.name, value)
+    return value
+
+
+async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    with _NoForkLeaves():
+        value = await unfinished.awaited(attempt.handler.invoke(ctx, arguments))
+    if type(value) not in unfinished.PLAIN:
+        unfinished.refuse(attempt.handler.name, value)
+    return value
+
+
+async def _continue_in_loop(ctx: Context, attempt: Attempt, value: Any) -> Any:
+    async with AsyncExitStack() as stack:
+        await enter(stack, [hook for hook in attempt.handler.hooks if hook.in_each_thread], ctx)
+        with _NoForkLeaves():
+            return await unfinished.awaited(value)
+
+
+class _NoForkLeaves:
+    """Ends a fork that returns or raises out of the handler. It would go on to leave the hooks, and to end the run a second time."""
+
+    def __enter__(self) -> None:
+        self._pid = os.getpid()
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        if os.getpid() != self._pid:
+            end_fork(error)
 
 
 def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:

@@ -21,6 +21,7 @@ import sys
 import threading
 import time
 from contextlib import AsyncExitStack
+from contextvars import copy_context
 from dataclasses import fields, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -28,10 +29,15 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.handlers.app import load_app
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.heartbeat import Trust
+from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
+from rota.workers import loops
 from rota.workers.attempt import Attempt, judge
+from rota.workers.calling import Origin
 from rota.workers.context import Pools, RunContext
-from rota.workers.family import die_with_parent
+from rota.workers.failures import release
+from rota.workers.family import begin_as_child
+from rota.workers.forks import separate_forks
 
 if TYPE_CHECKING:
     import socket
@@ -45,7 +51,6 @@ LENGTH = struct.Struct(">I")
 """The length of a JSON message in bytes, which precedes the message."""
 REPORTED = ("completed", "committing", "superseded", "progress")
 """The fields of an attempt that are reported to the worker as soon as they change, because the process may die at any time."""
-_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 def order(attempt: Attempt) -> bytes:
@@ -58,11 +63,13 @@ def order(attempt: Attempt) -> bytes:
 def live(settings: Settings, connection: socket.socket, prepare: Callable[[], None] | None) -> None:
     """The main function of the process. It calls `prepare` first, which sets up logging like in the worker."""
     os.setsid()
-    die_with_parent()
+    begin_as_child()
     faulthandler.enable()
-    for number in _SIGNALS:
+    for number in STOP_SIGNALS:
         # Programs that a handler starts would inherit SIG_IGN, and then terminate() could not end them.
         signal.signal(number, _leave_to_worker)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)  # the worker has blocked them for the start
+    separate_forks()
     os.register_at_fork(after_in_child=partial(_forked, connection))
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)  # a killed process does not flush its output
@@ -76,13 +83,10 @@ def _leave_to_worker(*_: object) -> None:
 
 
 def _forked(connection: socket.socket) -> None:
-    """Runs in a process that a handler has forked.
-
-    Closes the socket, so that the worker notices the end of the parent, and resets signals.
-    """
+    """Closes the socket in a process that a handler has forked, so that the worker notices the end of the parent."""
+    if connection.fileno() < 0:  # the fork of a fork
+        return
     os.close(connection.detach())
-    for number in _SIGNALS:
-        signal.signal(number, signal.SIG_DFL)
 
 
 class _Reporting(Attempt):
@@ -116,15 +120,17 @@ class _Child:
         with self._loop:
             try:
                 app = load_app(self._settings.app)
-                self._loop.run(enter(stack, app.worker_hooks))
+                variables = copy_context()
+                loops.run_in(self._loop, enter(stack, app.worker_hooks), variables)
             except BaseException as error:  # noqa: BLE001 - a module and a hook may raise anything
                 self._send({"failed": f"{type(error).__name__}: {error}"})
                 return
+            enable_own_loggers()
             self._send({"ready": True})
-            self._serve(app)
-            self._loop.run(stack.aclose())
+            self._serve(app, Origin(variables, lambda _, coroutine: loops.run_in(self._loop, coroutine)))
+            loops.run_in(self._loop, stack.aclose(), variables)
 
-    def _serve(self, app: App) -> None:
+    def _serve(self, app: App, origin: Origin) -> None:
         while True:
             try:
                 name, fields = pickle.load(self._orders)  # noqa: S301 - written by `order`, in the worker
@@ -132,26 +138,29 @@ class _Child:
                 return
             if name in app.handlers:
                 self._send({"begun": True})
-                self._send({"end": self._execute(_Reporting(handler=app.handlers[name], **fields))[2:]})
+                self._send({"end": self._execute(_Reporting(handler=app.handlers[name], **fields), origin)[2:]})
             else:
                 self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
 
-    def _execute(self, attempt: _Reporting) -> End:
+    def _execute(self, attempt: _Reporting, origin: Origin) -> End:
         """Runs an attempt and returns its end.
 
         The errors are judged in this process, because many exceptions cannot be pickled.
         """
         attempt.report = lambda name, value: self._send({"set": [name, value]})
         try:
-            value, error = self._call(attempt), None
+            value, error = origin.copy().run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
         attempt.report = None  # a thread that the handler left behind may still use the context
-        return judge(attempt, value, error, random.random(), time.monotonic() - attempt.began)  # noqa: S311 - jitter
+        end = judge(attempt, value, error, random.random(), time.monotonic() - attempt.began)  # noqa: S311 - jitter
+        release(error)
+        attempt.result = None
+        return end
 
     def _call(self, attempt: Attempt) -> Any:
         value = RunContext(attempt, self._pools, self._trust).call()
-        return self._loop.run(value) if attempt.handler.is_async else value
+        return loops.run_in(self._loop, value) if attempt.handler.is_async else value
 
     def _send(self, message: dict[str, Any]) -> None:
         body = json.dumps(message).encode()

@@ -16,11 +16,15 @@ import threading
 import time
 from collections import deque
 from contextlib import suppress
+from contextvars import copy_context
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from rota.workers.calling import Origin
+from rota.workers.failures import release
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Awaitable, Callable, Coroutine, Iterable
 
     from rota.workers.attempt import Attempt
     from rota.workers.context import RunContext
@@ -52,6 +56,7 @@ class Executor:
 
     def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
+        self._origin = Origin(copy_context(), self._wait)
         self._todo: deque[Attempt] = deque()
         self._calls: queue.SimpleQueue[bool] = queue.SimpleQueue()
         """Wakes idle threads. True makes one of them work, False makes one of them end."""
@@ -62,7 +67,7 @@ class Executor:
         self._giving_up = threading.Lock()
         self._done: deque[Ended] = deque()
         self._delivering = False
-        self._tasks: dict[Attempt, asyncio.Task[None]] = {}
+        self._tasks: dict[Attempt, asyncio.Task[Any]] = {}
         self.stuck: set[Attempt] = set()
         """The attempts that were given up, but whose handlers are still running."""
         for _ in range(self.size):
@@ -75,7 +80,7 @@ class Executor:
         """Starts async attempts at once, and others as soon as a thread or process is free."""
         for attempt in attempts:
             if attempt.handler.is_async or attempt.isolated:
-                self._tasks[attempt] = self._loop.create_task(self._run_async(attempt))
+                self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=self._origin.copy())
             else:
                 self._todo.append(attempt)
         self._call_thread()
@@ -156,7 +161,7 @@ class Executor:
         try:
             if attempt.cancelled:
                 return attempt, None, asyncio.CancelledError()
-            return attempt, self.context(attempt).call(), None
+            return attempt, self._origin.copy().run(self.context(attempt).call), None
         except BaseException as error:  # noqa: BLE001 - a handler may raise anything, and the thread must survive it
             return attempt, None, error
         finally:
@@ -168,13 +173,14 @@ class Executor:
         attempt = ended[0]
         if attempt.given_up:
             self.stuck.discard(attempt)
+            release(ended[2])
             return
         attempt.took = time.monotonic() - (attempt.started or attempt.began)
         self._done.append(ended)
         if not self._delivering:
             self._delivering = True
             with suppress(RuntimeError):  # the loop has closed, because the worker is exiting
-                self._loop.call_soon_threadsafe(self._deliver)
+                self._loop.call_soon_threadsafe(self._deliver, context=self._origin.copy())
 
     def _deliver(self) -> None:
         self._delivering = False
@@ -182,23 +188,46 @@ class Executor:
 
     async def _run_async(self, attempt: Attempt) -> None:
         attempt.started = time.monotonic()
-        value: Any = None
-        error: BaseException | None = None
+        self._report(await self._in_time(attempt, self._start))
+
+    def _start(self, attempt: Attempt) -> Awaitable[Any]:
+        return self.isolated.run(attempt) if attempt.isolated else self.context(attempt).call()
+
+    def _wait(self, attempt: Attempt, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        """Runs the coroutine that a sync handler has returned like an async handler. The handler's thread waits for it."""
+
+        async def run() -> Ended:
+            task = asyncio.current_task()
+            assert task is not None
+            self._tasks[attempt] = task
+            if attempt.cancelled or attempt.released or attempt.dropped:
+                self.abandon(attempt)
+            return await self._in_time(attempt, lambda _: coroutine)
+
+        _, value, error = asyncio.run_coroutine_threadsafe(run(), self._loop).result()
+        if error is not None:
+            raise error
+        return value
+
+    async def _in_time(self, attempt: Attempt, start: Callable[[Attempt], Awaitable[Any]]) -> Ended:
+        """Awaits the task's part of an attempt, and cancels it at the timeout."""
         limit = None
         try:
-            if attempt.isolated:
-                value = await self.isolated.run(attempt)
-            elif attempt.timeout is None:
-                value = await self.context(attempt).call()
-            else:
-                async with asyncio.timeout(attempt.timeout) as limit:
-                    value = await self.context(attempt).call()
-        except asyncio.CancelledError as raised:
-            error = raised
-        except BaseException as raised:  # noqa: BLE001 - as above
-            error = _timed_out(attempt) if limit and limit.expired() else raised
-        self._tasks.pop(attempt, None)
-        self._report((attempt, value, error))
+            if attempt.isolated or attempt.timeout is None:
+                return attempt, await start(attempt), None
+            left = (attempt.started or attempt.began) + attempt.timeout - time.monotonic()
+            async with asyncio.timeout(left) as limit:
+                return attempt, await start(attempt), None
+        except asyncio.CancelledError as error:
+            return attempt, None, error
+        except BaseException as error:  # noqa: BLE001 - as above
+            if not (limit and limit.expired()):
+                return attempt, None, error
+            late = _timed_out(attempt)
+            late.__cause__ = error.__cause__ or error  # shows where the handler was waiting
+            return attempt, None, late
+        finally:
+            self._tasks.pop(attempt, None)
 
 
 def _overdue(attempt: Attempt, now: float) -> BaseException | None:

@@ -16,15 +16,17 @@ import os
 import signal
 import socket
 import time
+from multiprocessing import resource_tracker
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
-from rota.sched.member.lifecycle import Backoff
+from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
 from rota.workers.child import LENGTH, live, order
 from rota.workers.family import kill_session
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from multiprocessing.process import BaseProcess
 
     from rota.sched.member.settings import Settings
     from rota.sched.model.run import End
@@ -175,7 +177,7 @@ class _Child:
                 target=live, args=(settings, there, prepare), name="handler"
             )
             try:
-                self._process.start()
+                _start_shielded(self._process)
             except BaseException:
                 self._connection.close()
                 raise
@@ -219,6 +221,8 @@ class _Child:
 
     def leave(self) -> None:
         """Closes the connection, which makes the process end by itself."""
+        with contextlib.suppress(OSError):
+            self._writer.write_eof()  # a fork of the worker may keep the socket open
         self._writer.close()
 
     async def end(self, seconds: float) -> int | None:
@@ -265,6 +269,16 @@ class _Child:
         Does not reap it, so that its id stays reserved. Raises ChildProcessError if it was reaped.
         """
         return os.waitid(os.P_PID, self._pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+
+
+def _start_shielded(process: BaseProcess) -> None:
+    """Starts a process with SIGTERM and SIGINT blocked. Until it has its own session, it gets the signals for the worker's group."""
+    resource_tracker.ensure_running()  # `start` would do this, and it unblocks both signals
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+    try:
+        process.start()
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
 async def until(done: Callable[[], bool], seconds: float) -> bool:

@@ -37,6 +37,7 @@ from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.request import REASON_LIMIT
 from rota.sched.model.run import Begins, End
+from rota.workers import failures
 from rota.workers.attempt import Attempt, Bundle, Job, judge
 from rota.workers.messages import FairQueue, Messages
 
@@ -237,8 +238,12 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, random.random(), now - attempt.began)  # noqa: S311 - jitter
-            if why := end.reason if error is None else f"{type(error).__name__}: {error}":
-                log.info("run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
+            failures.log_attempt(attempt, end)
+            attempt.result = None
+            if end.kind == "dead" and not attempt.dropped:
+                attempt.error = error
+            else:
+                failures.release(error)
             if attempt.dropped:
                 self._count_refused(attempt, end)
             else:
@@ -305,6 +310,8 @@ class Pipeline:
         """Settles the messages of runs whose ends are stored."""
         kinds: Counter[str] = Counter()
         for attempt, end in batch:
+            if end.kind == "dead":
+                _log_death(attempt, end, refused.get(end.key))
             if end.key in refused:
                 self._refused(attempt, end, refused[end.key])
                 continue
@@ -511,6 +518,14 @@ class Pipeline:
                 self._messages.give_back([attempt.job])
         self.executor.unstarted()
         self.executor.close()
+
+
+def _log_death(attempt: Attempt, end: End, refusal: Standing | None) -> None:
+    """Logs a dead run, unless the store has rejected its end. An earlier try may have stored the end, if its answer was lost."""
+    error, attempt.error = attempt.error, None
+    if refusal is None or (refusal.state is None and attempt.sent):
+        failures.log_death(attempt, end, error)
+    failures.release(error)
 
 
 def _average(means: dict[str, float], queue: str, value: float) -> None:

@@ -11,6 +11,8 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
+import math
+import multiprocessing as mp
 import time
 from contextlib import AsyncExitStack
 from functools import partial
@@ -22,14 +24,24 @@ from rota.sched.broker.topology import CONTROL
 from rota.sched.handlers.hooks import enter
 from rota.sched.member import monitor
 from rota.sched.member.heartbeat import join
-from rota.sched.member.lifecycle import Backoff, end_at_once, every, set_within, stop_on_signals, until_first
+from rota.sched.member.lifecycle import (
+    Backoff,
+    enable_own_loggers,
+    end_at_once,
+    every,
+    set_within,
+    stop_on_signals,
+    until_first,
+)
 from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
+from rota.workers import loops
 from rota.workers.blocked import WorkerHeartbeat
 from rota.workers.context import Pools, RunContext
 from rota.workers.executor import PATIENCE, Executor
+from rota.workers.forks import separate_forks
 from rota.workers.isolated import Isolated, until
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
@@ -57,7 +69,7 @@ def run_worker(settings: Settings, app: App, prepare: Callable[[], None] | None 
     gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:
         try:
-            code = runner.run(_until_signal(worker))
+            code = loops.run_in(runner, _until_signal(worker))
         except Exception:
             if not worker.abandoned:
                 raise
@@ -71,7 +83,8 @@ def run_worker(settings: Settings, app: App, prepare: Callable[[], None] | None 
 
 
 async def _until_signal(worker: Worker) -> int:
-    return await worker.run(stop_on_signals())
+    # The parent of several workers passes on a SIGTERM that they may have received themselves, and kills them if they are late.
+    return await worker.run(stop_on_signals(math.inf) if mp.parent_process() else stop_on_signals())
 
 
 def served_queues(app: App, chosen: Collection[str]) -> list[str]:
@@ -115,8 +128,10 @@ class Worker:
 
     async def run(self, stop: asyncio.Event) -> int:
         """Runs one membership after the other, until `stop` is set. Returns the exit code."""
+        separate_forks()
         async with AsyncExitStack() as stack:
             await enter(stack, self._app.worker_hooks)
+            enable_own_loggers()
             try:
                 await self._run(stop)
             finally:

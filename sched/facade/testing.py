@@ -19,12 +19,14 @@ timeouts do not apply. `datetime.now()` still returns the real time, so handlers
 from __future__ import annotations
 
 import asyncio
-import inspect
 import json
+import signal
 import tempfile
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, contextmanager
+from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal
@@ -35,15 +37,19 @@ from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
 from rota.sched.client.client import Client
 from rota.sched.handlers.hooks import enter
+from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
+from rota.workers import failures, loops
 from rota.workers.attempt import Attempt, Job, judge
+from rota.workers.calling import Origin
 from rota.workers.context import Pools, RunContext
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine, Sequence
+    from collections.abc import Coroutine, Iterator, Sequence
     from contextlib import AbstractContextManager
+    from contextvars import Context as Variables
     from typing import Self
 
     import sqlalchemy as sa
@@ -85,6 +91,20 @@ class _Trust:
     held = True
 
 
+@contextmanager
+def _marking_ctrl_c() -> Iterator[None]:
+    """Makes Ctrl-C raise Interrupted. It stops the test, while the KeyboardInterrupt of a handler only fails its attempt."""
+    main = threading.current_thread() is threading.main_thread()
+    if not (main and signal.getsignal(signal.SIGINT) is signal.default_int_handler):
+        yield
+        return
+    signal.signal(signal.SIGINT, interrupt)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
 class Sandbox:
     """Runs the jobs of an app in a test.
 
@@ -112,7 +132,10 @@ class Sandbox:
         self._worker = self._join("worker")
         self._faults: list[Fault] = []
         self._hooks = AsyncExitStack()
-        self._await(enter(self._hooks, app.worker_hooks))
+        self._in_hooks = copy_context()
+        self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
+        before = copy_context()
+        self._set_by_hooks = {k: v for k, v in self._in_hooks.items() if k not in before or before[k] is not v}
 
     def __enter__(self) -> Self:
         return self
@@ -122,7 +145,7 @@ class Sandbox:
 
     def close(self) -> None:
         """Leaves the hooks of the worker, and removes the store."""
-        self._await(self._hooks.aclose())
+        self._await(self._hooks.aclose(), self._in_hooks)
         self._await(self._pools.close())
         self._loop.close()
         self.client.close()
@@ -210,6 +233,8 @@ class Sandbox:
                 end = self._lose_worker(end)
             else:
                 self._do(self._store.settle([end._replace(redispatch=True)]))
+            if end.kind == "dead":
+                failures.log_death(attempt, end, error)
             self.runs.append(self._ran(begun, at, "succeeded" if end.kind == "completed" else end.kind, end, error))
         if fault == "delivered twice":
             self._do(begin)
@@ -221,16 +246,25 @@ class Sandbox:
         return Attempt(job, begun, handler, time.monotonic(), policy, checkpoint=begun.checkpoint)
 
     def _call(self, attempt: Attempt) -> tuple[Any, BaseException | None]:
+        """Calls a handler with a copy of the context variables of the test and of the worker's hooks."""
+        variables = copy_context()
+        for variable, value in self._set_by_hooks.items():
+            variables.run(variable.set, value)
+        variables = Origin(variables, lambda _, coroutine: self._await(coroutine)).copy()
         try:
-            value = RunContext(attempt, self._pools, _Trust()).call()  # type: ignore[arg-type]
-            return (self._await(value) if inspect.iscoroutine(value) else value), None
-        except Exception as error:  # noqa: BLE001 - a handler may raise anything
+            with _marking_ctrl_c():
+                value = variables.run(RunContext(attempt, self._pools, _Trust()).call)  # type: ignore[arg-type]
+                return (self._await(value, variables) if attempt.handler.is_async else value), None
+        except Interrupted:
+            raise KeyboardInterrupt from None
+        except (Exception, SystemExit, KeyboardInterrupt, asyncio.CancelledError) as error:  # noqa: BLE001 - not `pytest.fail`
             return None, error
 
-    def _await(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+    def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:
         """Runs a coroutine in a thread of its own, because the test itself may run in an event loop."""
+        variables = copy_context() if variables is None else variables
         with ThreadPoolExecutor(1) as thread:
-            return thread.submit(self._loop.run, coroutine).result()
+            return thread.submit(loops.run_in, self._loop, coroutine, variables).result()
 
     def _lose_worker(self, end: End) -> End:
         """The worker is gone, and another one takes its place."""

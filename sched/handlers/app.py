@@ -29,6 +29,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import linked
 from rota.sched.base.ids import check_name
+from rota.sched.handlers.callables import called, declared, name_of
 from rota.sched.handlers.hooks import Hook
 from rota.sched.handlers.signature import (
     args_schema,
@@ -137,12 +138,14 @@ class Handler(Generic[P, R]):
         limit: Limit | None = None,
     ) -> None:
         _check_function(function)
-        name = getattr(function, "__name__", "") if name is None else name
+        name = name_of(function) if name is None else name
         if retry is not None and not isinstance(retry, Retry):
             raise UsageError(f"handler {name}: retry is {quoted(retry)}: give Retry(attempts=...)")
         if isolate is not None and isolate != "process":
             raise UsageError(f'handler {name}: isolate is {quoted(isolate)}: give "process", or leave it out')
-        update_wrapper(self, function)  # comes first, because it copies the function's own attributes
+        update_wrapper(self, function, updated=())
+        # The function's own attributes come first, and do not hide those of a handler.
+        vars(self).update({k: v for k, v in getattr(function, "__dict__", {}).items() if k not in _RESERVED})
         self.function = function
         self.name = check_name(name, "handler name")
         self.queue = check_name(app if queue is None else queue, "queue")
@@ -152,9 +155,10 @@ class Handler(Generic[P, R]):
         self.limit = limit
         self.hooks: list[Hook] = []
         """The hooks of the app around its runs."""
-        self.is_async = inspect.iscoroutinefunction(function)
+        self.is_async = inspect.iscoroutinefunction(called(function))
+        """Whether a worker calls the function in its event loop, and not in a thread."""
         self._wants_context = wants_context(function)
-        self._signature = parameters(function, name)
+        self._signature = _without_resources(function, parameters(function, name), name)
         self._conversion = conversion(function, self._signature, name)
         self.schema = args_schema(function, self._signature, self._conversion)
         self._surely_valid = quick_check(self.schema)
@@ -208,6 +212,9 @@ class Handler(Generic[P, R]):
                 why = f"handler {self.name} needs the argument {missing[0]!r}: give it a default, or redrive with new args"
                 raise NoRetry(f"the job does not fit its handler: {why}") from None
             raise
+
+
+_RESERVED = frozenset({*vars(Handler), "__wrapped__"})
 
 
 class HandlerOptions(TypedDict, total=False):
@@ -308,8 +315,8 @@ class App:
         list, dict, tuple, Optional and Union. Rota stores JSON, and the handler receives the annotated types.
 
         Args:
-            function: the function, sync or async.
-            name: the handler's name. Default: the function's name.
+            function: the function, sync or async. It can be decorated, a partial, a bound method or a callable object.
+            name: the handler's name. Default: the name of the function, or of the object's class.
             queue: the queue of its jobs. Default: the app's name.
             retry: the retry policy for failed attempts. Default: `Retry()`.
             timeout: the time limit of each attempt, in seconds, as a timedelta, or as text such as "5m". An async handler is
@@ -377,11 +384,14 @@ class App:
 
     def _check_async_hooks(self) -> None:
         hook = next((each.name for each in self.run_hooks if each.is_async), None)
-        handler = next((each.name for each in self.handlers.values() if not each.is_async), None)
-        if hook and handler:
-            raise UsageError(
-                f"hook {hook} is async and cannot run around handler {handler}, which is not: write the hook with `def`"
-            )
+        for handler in self.handlers.values() if hook else ():
+            # The hook needs the event loop, so a plain decorator above `async def` has to run there, too.
+            handler.is_async = handler.is_async or inspect.iscoroutinefunction(declared(handler.function))
+            if not handler.is_async:
+                raise UsageError(
+                    f"hook {hook} is async and cannot run around handler {handler.name}, which is not: "
+                    "write the hook with `def`"
+                )
 
     @_own_name
     def schedule(
@@ -425,8 +435,26 @@ def _check_function(function: object) -> None:
         raise UsageError(
             f"{quoted(function)} cannot be a handler: write @app.handler(queue=...) above a plain function"
         )
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+    if inspect.isgeneratorfunction(called(function)) or inspect.isasyncgenfunction(called(function)):
         raise UsageError(f"{quoted(function)} is a generator, whose body would never run: return a value, do not yield")
+    kinds = [each.kind for each in inspect.signature(function).parameters.values()]
+    if kinds == [inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD]:
+        raise UsageError(
+            f"{quoted(function)} takes only *args and **kwargs, so Rota cannot see the arguments of its jobs: "
+            "name the parameters, or put @functools.wraps(function) above the wrapper in your decorator"
+        )
+
+
+def _without_resources(function: Callable[..., Any], signature: inspect.Signature, name: str) -> inspect.Signature:
+    """Removes the parameters that a partial has filled and that no job can pass, such as a connection."""
+    kept = dict(signature.parameters)
+    partial_ = inspect.unwrap(function)
+    for key in kept.keys() & partial_.keywords if isinstance(partial_, partial) else ():
+        try:
+            conversion(function, inspect.Signature([kept[key].replace(default=inspect.Parameter.empty)]), name)
+        except UsageError:
+            del kept[key]
+    return signature.replace(parameters=list(kept.values()))
 
 
 def load_app(reference: str) -> App:

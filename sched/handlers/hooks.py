@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
+from rota.sched.handlers.callables import called, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -19,13 +20,15 @@ class Hook:
 
     where: the decorator, for error messages.
     takes: the names of the arguments that the hook receives.
+    in_each_thread: if a sync handler returns a coroutine, enter the hook again in the event loop.
     """
 
-    def __init__(self, function: Callable[..., Any], where: str, *takes: str) -> None:
-        self.is_async = inspect.isasyncgenfunction(function)
-        if not (self.is_async or inspect.isgeneratorfunction(function)):
+    def __init__(self, function: Callable[..., Any], where: str, *takes: str, in_each_thread: bool = False) -> None:
+        self.in_each_thread = in_each_thread
+        self.is_async = inspect.isasyncgenfunction(called(function))
+        if not (self.is_async or inspect.isgeneratorfunction(called(function))):
             raise UsageError(f"{where}: {quoted(function)} is not a generator function: give it one `yield`")
-        self.name = function.__name__
+        self.name = name_of(function)
         try:
             inspect.signature(function).bind(*takes)
         except TypeError as error:

@@ -400,3 +400,15 @@ def test_the_end_of_a_membership_kills_its_running_processes(members, tmp_path):
     members.worker.send_signal(signal.SIGCONT)
     members.until("the processes to be gone", lambda: gone(*pids))
     assert members.worker.poll() is None
+
+
+async def test_a_process_that_is_starting_survives_the_signal_for_the_workers_group(monkeypatch):
+    start = isolated._Child.start
+
+    def signalled(child):
+        os.kill(child._pid, signal.SIGTERM)
+        return start(child)
+
+    monkeypatch.setattr(isolated._Child, "start", signalled)
+    async with pool() as found:
+        assert await result(found, "echo", value=1) == 1

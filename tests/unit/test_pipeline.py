@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from rota import NoRetry
+from rota import NoRetry, Retry
 from rota.sched.base.errors import Superseded, Unreachable, UsageError
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
@@ -402,3 +402,28 @@ def test_stored_arguments_with_text_after_the_object_are_rejected():
     attempt.run = attempt.run._replace(args='{"cents": 1}, "to": "ann"}')
     with pytest.raises(NoRetry, match="cannot be read"):
         attempt.arguments()
+
+
+# The log of a run that has failed.
+
+
+@pytest.mark.parametrize("answer", ["stored", "stored earlier", "superseded"])
+async def test_a_run_is_logged_as_dead_only_if_the_store_has_that_end(caplog, answer):
+    bench, error = Bench(), NoRetry("never")
+    bench.attempt.handler.retry, bench.attempt.sent = Retry(), answer == "stored earlier"
+    bench.pipeline._judge([(bench.attempt, None, error)])
+    refused = {"stored": {}, "stored earlier": bench.stands(None, 0), "superseded": bench.stands("running", 1, fence=9)}
+    bench.pipeline._acknowledge(bench.pipeline._outbox, refused[answer])
+    logged = [record.exc_info[1] for record in caplog.records if record.levelname == "ERROR"]
+    assert logged == ([] if answer == "superseded" else [error])
+
+
+async def test_an_error_without_a_text_does_not_stop_the_ends_of_its_batch():
+    class MuteError(Exception):
+        def __str__(self):
+            raise ValueError
+
+    bench = Bench()
+    bench.attempt.handler.retry = Retry()
+    bench.pipeline._judge([(bench.attempt, None, MuteError())])
+    assert [end.kind for _, end in bench.pipeline._outbox] == ["retry"]

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import django
 from asgiref.sync import SyncToAsync
+from django.apps import apps
 from django.db import close_old_connections
 from rota.sched.handlers.app import load_app
 from rota.sched.handlers.hooks import Hook
@@ -21,7 +22,8 @@ if TYPE_CHECKING:
     from rota.sched.handlers.app import App
     from rota.sched.handlers.context import Context
 
-django.setup()  # if it is set up already, this only repeats Django's configuration of logging, after Rota's
+if not apps.ready:  # a second setup would undo what the project has added to its logging since the first
+    django.setup()
 
 
 @cache
@@ -30,9 +32,8 @@ def __getattr__(reference: str) -> App:
     if ":" not in reference:
         raise AttributeError(reference)
     app = load_app(reference)
-    app.run_hooks.insert(
-        0, Hook(fresh_connections, "around_run", "ctx")
-    )  # outermost, as other hooks may use the database
+    hook = Hook(fresh_connections, "around_run", "ctx", in_each_thread=True)
+    app.run_hooks.insert(0, hook)  # outermost, as other hooks may use the database
     return app
 
 

@@ -1,0 +1,73 @@
+"""Keeps the processes that a handler forks apart from their worker.
+
+A fork is a copy of the worker, with its signal handlers, its event loop and its sockets. It must never act as that worker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+import threading
+import traceback
+from contextlib import suppress
+from functools import cache
+from typing import NoReturn
+
+from rota.sched.member.lifecycle import STOP_SIGNALS
+
+
+@cache
+def separate_forks() -> None:
+    """Gives each fork of this process the signal handling of a new Python process, and keeps it out of the event loop.
+
+    Otherwise a fork ignores `terminate()`, and passes the signal on to the worker through asyncio's wakeup socket.
+    """
+    worker, forking = os.getpid(), threading.local()
+
+    def before() -> None:
+        # A signal that arrives right after the fork has to wait until the fork has its own handlers.
+        forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+        forking.in_worker = os.getpid() == worker
+        forking.loop = asyncio._get_running_loop()  # noqa: SLF001 - exported by asyncio, and does not raise
+
+    def after() -> None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, forking.mask)
+
+    def in_fork() -> None:
+        try:
+            if forking.in_worker:
+                signal.set_wakeup_fd(-1)
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.signal(signal.SIGINT, signal.default_int_handler)
+                if forking.loop is not None:
+                    _end_on_return_to(forking.loop)
+        finally:
+            after()
+
+    os.register_at_fork(before=before, after_in_parent=after, after_in_child=in_fork)
+
+
+def _end_on_return_to(loop: asyncio.AbstractEventLoop) -> None:
+    """Ends this fork if it gets back into the worker's event loop, where it would read from the worker's connections."""
+    loop.call_soon(
+        end_fork, RuntimeError("a forked process cannot use the event loop of its worker: use multiprocessing")
+    )
+    if ready := getattr(loop, "_ready", None):
+        ready.rotate()  # the callback has to come before those of the worker
+
+
+def end_fork(error: BaseException | None) -> NoReturn:
+    """Ends a fork that has left its handler, with the exit code that Python gives a program that ends in this way."""
+    code = 0 if error is None else 1
+    try:
+        if isinstance(error, SystemExit) and isinstance(error.code, int | None):
+            code = (error.code or 0) & 0xFF
+        elif error is not None:
+            traceback.print_exception(error)
+        for stream in (sys.stdout, sys.stderr):
+            with suppress(OSError, ValueError):
+                stream.flush()
+    finally:
+        os._exit(code)

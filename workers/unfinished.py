@@ -1,0 +1,57 @@
+"""Finds work that a handler has returned instead of doing it. Such a run must not count as a success."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterable, Iterator
+from concurrent.futures import Future
+from typing import Any
+
+from rota.sched.handlers.app import NoRetry
+
+PLAIN = frozenset({type(None), bool, int, float, str})
+"""The types of most results. They need no check."""
+_DEPTH = 4
+"""The number of nested lists and dictionaries in which `refuse` looks."""
+
+
+def awaitable(value: object) -> bool:
+    """Whether `awaited` has to wait for a value."""
+    return inspect.isawaitable(value) or isinstance(value, Future)
+
+
+async def awaited(value: Any) -> Any:
+    """Waits for a coroutine, task or future, and for any other that it returns. Returns the last value."""
+    while awaitable(value):
+        before, value = value, await (asyncio.wrap_future(value) if isinstance(value, Future) else value)
+        if value is before:  # the clients and models of some libraries return themselves
+            break
+    return value
+
+
+def refuse(handler: str, value: object) -> None:
+    """Raises NoRetry if a result is a lazy iterator, or contains one, a coroutine or a pending future."""
+    level = [value]
+    for _ in range(_DEPTH + 1):
+        inside: dict[int, object] = {}
+        for each in level:
+            if isinstance(each, dict | list | tuple | set):
+                members = each.values() if isinstance(each, dict) else each
+                inside.update({id(member): member for member in members if type(member) not in PLAIN})
+            elif remedy := _remedy(each):
+                what = type(each).__name__ if each is value else f"{type(value).__name__} with a {type(each).__name__}"
+                raise NoRetry(f"handler {handler} returned a {what}, whose work is not done: {remedy}")
+        if not (level := list(inside.values())):
+            return
+
+
+def _remedy(value: Any) -> str | None:
+    if inspect.iscoroutine(value) or ((asyncio.isfuture(value) or isinstance(value, Future)) and not value.done()):
+        return "wait for it in the handler"
+    if type(value).__module__ == "contextlib" and hasattr(value, "gen"):
+        return "use it in a `with` block in the handler"
+    # Cursors and files are iterators as well, but the statement or write that returned them is done.
+    if isinstance(value, Iterator | AsyncIterable) and not (hasattr(value, "fetchall") or hasattr(value, "read")):
+        return "loop over it in the handler, or return a list"
+    return None
