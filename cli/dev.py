@@ -16,6 +16,7 @@ import sys
 import traceback
 from contextlib import closing, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -32,7 +33,7 @@ from rota.sched.member.lifecycle import end_at_once
 from rota.sched.member.settings import Settings
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from rota.sched.handlers.app import App
     from rota.sched.store.protocol import AsyncLink, Store
@@ -69,8 +70,10 @@ def dev(
     """
     found = Settings.from_env(os.environ, app=_reference(app), drain_timeout=5, **options).need("app")
     settings = replace(found, store=found.store or _own_store(), broker=found.broker or "local:")
-    logs.configure(options["log_level"] or "warning", as_json=output.scripted.get())
+    prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
+    prepare()
     from rota.sched.handlers.app import load_app  # noqa: PLC0415 - as in all commands
+    from rota.workers import loops  # noqa: PLC0415
 
     before = _sources()
     try:
@@ -86,7 +89,7 @@ def dev(
         changed: str | None = asyncio.run(_changed(before, blamed))
     else:
         try:
-            changed = asyncio.run(_run(settings, loaded, before))
+            changed = loops.run(_run(settings, loaded, before, prepare))
         except KeyboardInterrupt:  # the second one: do not wait for threads
             end_at_once(130)
     if changed is not None:
@@ -116,7 +119,7 @@ def _own_store() -> str:
     return f"sqlite:///{folder / DEV_FILE}"
 
 
-async def _run(settings: Settings, app: App, before: Mapping[str, float]) -> str | None:
+async def _run(settings: Settings, app: App, before: Mapping[str, float], prepare: Callable[[], None]) -> str | None:
     """Runs the members until a signal, or until the code changes. Returns the changed file."""
     from rota.sched.member.lifecycle import stop_on_signals  # noqa: PLC0415 - as above
     from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
@@ -129,7 +132,7 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float]) -> str
         link = store.async_link("dev")
         if settings.broker.startswith("local:"):
             await recover(store, link, settings.lease)
-        stop, worker = stop_on_signals(), Worker(settings, app)
+        stop, worker = stop_on_signals(), Worker(settings, app, prepare)
         await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
         await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store)
         place = _open_console(settings)

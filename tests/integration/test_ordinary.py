@@ -17,6 +17,7 @@ from tests.conftest import BOUND
 from tests.forks import ROTA
 from tests.integration.conftest import Fleet
 from tests.integration.ordinary_app import SHAPES
+from tests.waiting import until
 
 
 class Shop(Fleet):
@@ -152,3 +153,25 @@ def test_a_worker_process_is_replaced_whatever_its_exit_code(own_shop):
     own_shop.until("the run", lambda: parent.poll() is not None or own_shop.value("select count(*) from rota.history"))
     assert parent.poll() is None
     assert own_shop.client.wait(job, BOUND) == "again"
+
+
+def test_rota_dev_outlives_exits_and_forks_and_logs_in_isolated_handlers(tmp_path):
+    log = tmp_path / "app.log"
+    env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")}
+    env |= {"PYTHONPATH": str(Path(__file__).parent), "ORDINARY_LOG": str(log)}
+    command = [ROTA, "dev", "ordinary_app:app", "--log-level", "info"]
+    with subprocess.Popen(command, cwd=tmp_path, env=env, stdout=subprocess.DEVNULL) as dev:
+        try:
+            until(lambda: log.exists() and "queues ordinary" in log.read_text())
+            with Client.open(f"sqlite:///{tmp_path}/.rota/dev.db") as client:
+                with pytest.raises(RunFailed, match="SystemExit"):
+                    client.wait(client.submit(Call("exits_task", {}, "ordinary")), BOUND)
+                for call in (
+                    Call("terminate_thread", {}, "ordinary"),
+                    Call("greet_process", {"text": "hi"}, "ordinary"),
+                ):
+                    client.wait(client.submit(call), BOUND)
+        finally:
+            dev.terminate()
+    assert dev.returncode == 0
+    assert "INFO hi\n" in log.read_text()
