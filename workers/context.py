@@ -75,10 +75,14 @@ class RunContext:
         self._attempt.result = (value,)
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
-        return run_now(self._submit(new_job(call, when or Once(), **options), self._pools.run, self._pools.store.drive))
+        return run_now(
+            self._submit(
+                new_job(call, Once() if when is None else when, **options), self._pools.run, self._pools.store.drive
+            )
+        )
 
     async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
-        job = new_job(call, when or Once(), **options)
+        job = new_job(call, Once() if when is None else when, **options)
         return await run_awaited(self._submit(job, self._pools.arun, self._pools.store.adrive))
 
     def _submit(self, job: NewJob, run: Callable[..., Any], drive: Callable[..., Any]) -> Work[JobRef]:

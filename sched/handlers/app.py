@@ -25,7 +25,7 @@ from typing import (
 )
 
 from rota.sched.base import durations
-from rota.sched.base.arguments import quoted
+from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import linked
 from rota.sched.base.ids import check_name
@@ -118,6 +118,7 @@ class RetryAfter(Exception):  # noqa: N818
 
     def __init__(self, seconds: float | str | timedelta, *, limit: bool = False) -> None:
         self.seconds = durations.seconds(seconds, "RetryAfter")
+        check_flags(limit=limit)
         self.limit = limit
         super().__init__(f"failed, next attempt in {self.seconds:g} s")
 
@@ -413,7 +414,7 @@ class App:
         """
         if not isinstance(when, Schedule):
             raise UsageError(f"schedule {name!r}: when is {quoted(when)}: give cron(...) or every(...)")
-        if name in self.schedules:
+        if check_name(name, "name") in self.schedules:
             raise UsageError(f"app {self.name} already has a schedule {name!r}: give this one another name")
         every_option: Any = options if expect is None else {**options, "expect": expect}
         new_job(call, when, name=name, **every_option)  # checks everything
