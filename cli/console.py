@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import closing
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from rota.cli import common, logs, output
@@ -44,10 +45,12 @@ async def _serve(settings: Settings) -> None:
 
 
 def load_server() -> Any:
-    """Returns the module that serves the console. Raises UsageError if its packages are not installed."""
+    """Returns the module that serves the console. Raises UsageError if a package is missing, or has a version that does not fit."""
     try:
         from rota.cli.web import server  # noqa: PLC0415 - an extra
-    except ModuleNotFoundError as error:
+
+        import_module("uvicorn.protocols.http.auto")  # uvicorn would load its HTTP parser only when it starts
+    except (ImportError, AttributeError) as error:
         raise extras.missing("the console", "web") from error
     return server
 

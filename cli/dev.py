@@ -121,14 +121,15 @@ def _own_store() -> str:
 
 async def _run(settings: Settings, app: App, before: Mapping[str, float], prepare: Callable[[], None]) -> str | None:
     """Runs the members until a signal, or until the code changes. Returns the changed file."""
-    from rota.sched.member.lifecycle import stop_on_signals  # noqa: PLC0415 - as above
+    from rota.cli.alone import alone  # noqa: PLC0415 - as above
+    from rota.sched.member.lifecycle import stop_on_signals  # noqa: PLC0415
     from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
     from rota.sched.store import open_store  # noqa: PLC0415
     from rota.workers.service import Worker  # noqa: PLC0415
 
     store = open_store(settings.store)
     store.migrate()
-    with closing(store):
+    with closing(store), alone(store):
         link = store.async_link("dev")
         if settings.broker.startswith("local:"):
             await recover(store, link, settings.lease)
@@ -171,8 +172,12 @@ async def _apply(store: Store, app: App, *, prune: bool) -> None:
 
 
 def _open_console(settings: Settings) -> socket.socket | None:
-    """Opens the address of the console, or any free port if it is in use. None if the console is not installed."""
+    """Opens the address of the console, or any free port if it is in use. None if the console cannot be loaded."""
     if not extras.installed("web"):
+        return None
+    try:
+        load_server()  # the packages of the extra need further ones
+    except UsageError:
         return None
     try:
         return open_socket(settings.web)
@@ -181,7 +186,6 @@ def _open_console(settings: Settings) -> socket.socket | None:
 
 
 async def _serve_console(settings: Settings, place: socket.socket, stop: asyncio.Event) -> None:
-    await asyncio.sleep(0)  # the members start first
     await load_server().serve(settings, place, stop)
 
 

@@ -16,6 +16,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.model.job import Call
 
 from tests.conftest import BOUND, ROOT
+from tests.sql_servers import mariadb_url  # noqa: F401
 from tests.waiting import until
 
 pytestmark = pytest.mark.empty_vhost
@@ -161,6 +162,49 @@ def test_it_waits_for_a_broken_module_of_a_package(dev):
     (dev.folder / "prices/rates.py").write_text("VAT = 0.19", encoding="utf-8")
     dev.until(lambda: (dev.folder / "log").read_text().count("restarting") == 2)
     assert dev.result() == "one"
+
+
+@pytest.mark.parametrize("kind", ["sqlite", "postgres", "pgbouncer", "mariadb"])
+def test_a_second_one_on_the_same_store_refuses_to_start_until_the_first_is_killed(tmp_path, request, kind):
+    if kind == "sqlite":
+        (tmp_path / "link.db").symlink_to("jobs.db")
+        url, same = f"sqlite:///{tmp_path}/jobs.db", "sqlite:///../link.db"
+    else:
+        url = request.getfixturevalue("mariadb_url" if kind == "mariadb" else "store_url")
+        url = request.getfixturevalue("make_pgbouncer")(store=url).url if kind == "pgbouncer" else url
+        same = url.replace("127.0.0.1", "localhost")
+    (tmp_path / "other").mkdir()
+    first, second = Dev(tmp_path, ROTA_STORE=url), None
+    try:
+        first.until(lambda: first.logged("shop:app runs with"))
+        second = Dev(tmp_path / "other", ROTA_STORE=same)
+        second.until(lambda: second.process.poll() is not None or second.logged("shop:app runs with"))
+        assert (second.process.poll(), second.logged("another `rota dev` already uses the store")) == (1, True)
+        first.process.kill()
+        first.process.wait()
+        second.start()
+        second.until(lambda: second.logged("shop:app runs with"))
+        second.write("two")
+        second.until(lambda: second.logged("shop:app runs again"))
+    finally:
+        for each in filter(None, (first, second)):
+            each.process.kill()
+            each.process.wait()
+
+
+@pytest.mark.parametrize("module", ["jinja2", "markupsafe", "h11"])
+def test_it_runs_without_the_console_if_a_package_is_missing(tmp_path, module):
+    (tmp_path / "site").mkdir()
+    (tmp_path / "site/sitecustomize.py").write_text(f"import sys; sys.modules[{module!r}] = None", encoding="utf-8")
+    dev = Dev(tmp_path, PYTHONPATH=str(tmp_path / "site"))
+    try:
+        dev.until(lambda: dev.logged("shop:app runs with"))
+        assert dev.logged("The console in the browser needs Rota's extra 'web'")
+        assert dev.result() == "one"
+    finally:
+        dev.process.send_signal(signal.SIGINT)
+        code = dev.process.wait(BOUND)
+    assert code == 0
 
 
 def test_a_missing_file_is_refused(tmp_path):

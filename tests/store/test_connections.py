@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import secrets
 import sqlite3
 import subprocess
 import sys
@@ -25,10 +23,10 @@ from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.shared import SharedLink
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once, after
-from servers import MariaDB
 
-from tests.conftest import BOUND, own
+from tests.conftest import BOUND
 from tests.field.relay import Relay
+from tests.sql_servers import engine_of, mariadb_url  # noqa: F401
 
 pytestmark = pytest.mark.xdist_group("connections")
 SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "mariadb")]
@@ -43,28 +41,11 @@ def send() -> None:
     """A handler."""
 
 
-def engine_of(url):
-    url = sa.make_url(url)
-    driver = {"postgresql": "+psycopg", "sqlite": ""}.get(url.drivername, "+pymysql")
-    return sa.create_engine(url.set(drivername=url.drivername + driver), poolclass=sa.NullPool)
-
-
-@pytest.fixture(scope="module")
-def mariadb(tmp_path_factory):
-    with contextmanager(own)(MariaDB, tmp_path_factory.mktemp("mariadb")) as start:
-        server, name = sa.make_url(os.environ.get("ROTA_TEST_MYSQL") or start().url), f"rota_{secrets.token_hex(4)}"
-        with engine_of(server).begin() as connection:
-            connection.execute(sa.text(f"create database {name}"))
-        yield server.set(database=name).render_as_string(hide_password=False)
-        with engine_of(server).begin() as connection:
-            connection.execute(sa.text(f"drop database {name}"))
-
-
 @pytest.fixture
 def url(request, tmp_path):
     if request.param == "postgres":
         return request.getfixturevalue("store_url")
-    url = request.getfixturevalue("mariadb") if request.param == "mariadb" else f"sqlite:///{tmp_path}/jobs.db"
+    url = request.getfixturevalue("mariadb_url") if request.param == "mariadb" else f"sqlite:///{tmp_path}/jobs.db"
     open_store(url).migrate()
     return url
 
@@ -268,7 +249,8 @@ def test_each_job_of_a_parent_and_its_forked_children_is_stored(url, state):
 
 
 @pytest.mark.slow
-def test_a_child_that_exits_leaves_the_connection_of_its_parent_open(mariadb):
+@pytest.mark.parametrize("url", ["mariadb"], indirect=True)
+def test_a_child_that_exits_leaves_the_connection_of_its_parent_open(url):
     code = """
 import os, sys
 import sqlalchemy as sa
@@ -286,4 +268,4 @@ if os.fork() == 0:
 os.wait()
 print(client.run(connection_id()) == before)
 """
-    assert subprocess.check_output([sys.executable, "-P", "-c", code, mariadb], timeout=BOUND) == b"True\n"
+    assert subprocess.check_output([sys.executable, "-P", "-c", code, url], timeout=BOUND) == b"True\n"
