@@ -7,10 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from rota.sched.base.arguments import check_filled
 from rota.sched.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+
+    from rota.sched.store.views import Row
 
 
 class Input(NamedTuple):
@@ -43,7 +46,7 @@ class Action(NamedTuple):
     scope: Sequence[str] = ()
 
 
-_DEAD = ("queue", "handler", "cause", "until")
+_DEAD = ("queue", "handler", "cause", "tenant", "error", "since", "until", "limit")
 ACTIONS: dict[str, Action] = {
     "pause": Action(
         "pause", "Pause", "Nothing new starts until you resume it. Runs that have started continue.", scope=["queue"]
@@ -97,18 +100,34 @@ ACTIONS: dict[str, Action] = {
 }
 
 
+def runs_of(cause: Row, tenant: str | None = None, error: str | None = None) -> dict[str, str]:
+    """The options that select exactly the dead runs that a row of causes counts, under the filters of its screen.
+
+    The first and the last death of the row leave out runs that die later, and those that the screen has not searched.
+    """
+    options = {name: cause[name] for name in ("queue", "handler", "cause")} | {"tenant": tenant, "error": error}
+    options |= {"since": cause["first_at"], "until": cause["last_at"], "limit": str(cause["runs"])}
+    return {name: value for name, value in options.items() if value is not None}
+
+
 def command(action: Action, form: Mapping[str, str]) -> list[str]:
-    """Returns the words of the command, without `rota`. A field that has not changed since `was:NAME` is left out."""
+    """Returns the words of the command, without `rota`. A field that has not changed since `was:NAME` is left out.
+
+    Raises UsageError if the user has emptied such a field, or if a part of the selection is empty.
+    """
     words = action.command.split()
+    for name in () if form.get("id") else action.scope:
+        check_filled(form.get(name), name)
     for name in (*action.scope, *(each.name for each in action.inputs)):
         value, before = form.get(name, ""), form.get(f"was:{name}", "")
         if value.strip() == before.strip():
             continue
-        if name == "queue" and not value:
-            raise UsageError("a job needs a queue: go back and give one")
-        words.append(f"--{name}" if name == "running" else f"--{name}={value or 'none'}")
+        if not value.strip():
+            default = ", or none for the default" if name in {"tz", "misfire", "overlap"} else ""
+            raise UsageError(f"the field {name} is empty: go back and give a value{default}")
+        words.append(f"--{name}" if name == "running" else f"--{name}={value}")
     if target := form.get("id"):
         words += ["--", target] if target.startswith("-") else [target]
-    elif not any(form.get(name) for name in action.scope):
+    elif not any(form.get(name) for name in action.scope if name != "limit"):
         raise UsageError(f"{action.title} what? The request names no job, run or queue")
     return words

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rich.text import Text
 from rota.cli import output, rows
-from rota.cli.actions import ACTIONS, command
+from rota.cli.actions import ACTIONS, command, runs_of
 from rota.cli.picture import Rates, picture
 from rota.sched.base.ids import short
 from rota.sched.store.views import Filter
@@ -48,10 +48,6 @@ def _job(row: Row) -> dict[str, str]:
 
 def _run(row: Row) -> dict[str, str]:
     return {"id": output.run_id(row["job_id"], row["scheduled_for"])}
-
-
-def _cause(row: Row) -> dict[str, str]:
-    return {"queue": row["queue"], "handler": row["handler"], "cause": row["cause"], "until": row["last_at"]}
 
 
 PANES = (
@@ -91,7 +87,7 @@ PANES = (
             ("CAUSE", 0, lambda cause: cause["cause"]),
         ],
         {"r": lambda _: "redrive", "x": lambda _: "discard"},
-        _cause,
+        runs_of,
     ),
     Pane(
         "Queues",
@@ -199,7 +195,7 @@ class Top:
             words = (
                 ["show", target["id"]]
                 if "id" in target
-                else ["dead", *(f"--{n}={v}" for n, v in target.items() if n != "until")]
+                else ["dead", *(f"--{n}={v}" for n, v in target.items() if n != "limit")]
             )
             self._page, self._cursor = self._output(words).splitlines(), 0
         elif choose := pane.keys.get(key):

@@ -11,7 +11,7 @@ from itertools import cycle
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli import common
-from rota.cli.actions import ACTIONS
+from rota.cli.actions import ACTIONS, runs_of
 from rota.cli.load import forecast
 from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.words import duration, plain
@@ -255,8 +255,12 @@ def _after(span: float) -> str:
 
 
 async def dead(desk: Desk, query: Query) -> Context:
-    """Dead runs, grouped by what killed them."""
-    return {"causes": await desk.find("cause", which(query, "error", "cause")), "searched": RECENT}
+    """Dead runs, grouped by what killed them. Each row comes with the options that select its runs."""
+    chosen = which(query, "error", "cause")
+    rows = [(row, runs_of(row, chosen.tenant, chosen.error)) for row in await desk.find("cause", chosen)]
+    # Only an address can have these filters. A redrive or discard does not know them, so the rows then have no buttons.
+    beyond = {name: value for name in ("job", "arg") if (value := query.get(name, "").strip())}
+    return {"causes": rows, "beyond": beyond, "searched": RECENT}
 
 
 async def queues(_desk: Desk, _query: Query) -> Context:

@@ -31,13 +31,26 @@ _WORD = re.compile(r"(?<!\S)\S*0\S*")
 
 
 def cause_of(reason: str) -> str:
-    """The cause of death without numbers and ids: `user 7 is unknown` becomes `user # is unknown`."""
+    """The cause of death without numbers and ids: `user 7 is unknown` becomes `user # is unknown`.
+
+    It is one line and never empty, so that it can pass through a form or a shell and still select its runs.
+    """
     return _cause(reason[:200].translate(_TO_ZERO))
 
 
 @lru_cache(maxsize=10_000)
 def _cause(reason: str) -> str:
-    return _WORD.sub("#", reason)
+    return one_line(_WORD.sub("#", reason)) or "#"
+
+
+def one_line(text: str) -> str:
+    """The words of a text, with one space between them."""
+    return " ".join(text.split())
+
+
+def mentions(text: str, reason: str | None, errors: str | None) -> bool:
+    """Whether a run's reason or its errors (JSON text) contain a text. Case does not matter."""
+    return text.lower() in f"{reason or ''} {errors or ''}".lower()
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +82,10 @@ class DeadFilter:
     """The last run of the previous batch."""
     ready_from: datetime | None = None
     """The earliest time at which to dispatch the first run. Only for a redrive with a rate."""
+
+    def __post_init__(self) -> None:
+        if self.cause is not None:
+            object.__setattr__(self, "cause", one_line(self.cause))
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, field
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from rota.sched.model.dead import cause_of
+from rota.sched.model.dead import cause_of, one_line
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -86,6 +86,10 @@ class Filter:
     after: str | None = None
     recent: bool = False
     limit: int | None = 50
+
+    def __post_init__(self) -> None:
+        if self.cause is not None:
+            object.__setattr__(self, "cause", one_line(self.cause))
 
 
 def causes(deaths: Iterable[Sequence[Any]]) -> list[Row]:

@@ -197,6 +197,44 @@ def test_people_can_do_what_the_command_line_can(fleet, old_runs, console, brows
     assert browser.complaints() == []
 
 
+DIED = """
+insert into rota.dead
+  (job_id, scheduled_for, part, queue, handler, tenant, args, attempt, losses, due_at, claimed_at, died_at, reason, errors)
+select coalesce(%(job)s::uuid, gen_random_uuid()), at, 0, 'demo', 'noop', %(tenant)s, '{}', 1, 0, at, at, at, %(reason)s, '[]'
+from (select clock_timestamp() - %(age)s::interval as at) x returning job_id::text
+"""
+
+
+def test_a_button_changes_exactly_the_runs_that_its_row_counts(fleet, console, browser):
+    def die(number, tenant="acme", age="1 h", job=None):
+        reason = f"order {number} failed:\r\n  it costs 5\xa0zloty "
+        return fleet.db.execute(DIED, {"job": job, "tenant": tenant, "age": age, "reason": reason}).fetchone()[0]
+
+    def discarded(path, meanwhile):
+        browser.open(console.url + path)
+        browser.press("Discard")
+        browser.until("the question", lambda: "/do?" in browser.driver.current_url)
+        meanwhile()
+        before = fleet.value("select count(*) from rota.dead")
+        browser.press("Discard")
+        browser.until("the answer", lambda: "done=" in browser.driver.current_url)
+        return before - fleet.value("select count(*) from rota.dead")
+
+    others = [die(17, tenant="other"), die(18), die(17, age="3 h"), die(17, age="1 min")]
+    counted = [die(17), die(17)]
+    path = "/dead?tenant=acme&error=order+17&since=2h&until=10m"
+    browser.open(console.url + path)
+    browser.press("2", "zloty")
+    browser.until("the list", lambda: "/runs?" in browser.driver.current_url)
+    assert [job in browser.driver.page_source for job in (*counted, *others)] == [True] * 2 + [False] * 4
+    assert discarded(path, lambda: None) == 2
+    assert {job for (job,) in fleet.db.execute("select job_id::text from rota.dead")} == set(others)
+    assert discarded(f"/job?id={others[0]}", lambda: die(17, age="0 s", job=others[0])) == 1
+    assert "do=discard" not in console.send(f"/dead?job={others[0]}")[1]
+    assert discarded("/dead", lambda: die(17, age="0 s")) == 4
+    assert browser.complaints() == []
+
+
 def test_pages_follow_the_store_also_while_it_is_away(fleet, console, browser):
     browser.open(console.url + "/runs")
     with Client.open(fleet.store) as client:

@@ -241,3 +241,31 @@ def test_dead_runs_are_grouped_by_their_cause(house: House) -> None:
     assert [row["reason"] for row in house.find("dead", cause=late["cause"])] == [reasons[n] for n in (3, 1, 0)]
     gone = house.run(house.store.discard(DeadFilter(cause=late["cause"]), "too late"))
     assert (len(gone), [row["reason"] for row in house.find("dead")]) == (3, [reasons[2]])
+
+
+def _kill(house: House, reasons: list[str]) -> None:
+    scheduler, worker = house.join(), house.join("worker")
+    for reason in reasons:
+        house.submit()
+        (begun,) = house.begin(worker, *house.claim(scheduler))
+        house.run(house.store.settle([End(begun.key, begun.fence, "dead", reason)]))
+
+
+def test_each_cause_is_one_line_that_selects_the_runs_of_its_row(house: House) -> None:
+    spaces = [chr(code) for code in range(0x3001) if chr(code).isspace()]
+    reasons = ["timeout", "timeout again", " ", "x" * 199 + " cut", "zero\u200bwidth 1", "\u0141\xf3d\u017a 1\r\nline"]
+    _kill(house, [*reasons, *(f"costs{space}5{space}zloty{space}" for space in spaces)])
+    rows = house.find("cause")
+    assert {row["cause"]: row["runs"] for row in rows if row["runs"] > 1} == {"costs # zloty": len(spaces)}
+    for row in rows:
+        assert row["cause"] == " ".join(row["cause"].split()) != ""
+        assert len(house.find("dead", cause=row["cause"])) == row["runs"]
+        assert len(house.run(house.store.discard(DeadFilter(cause=row["cause"]), "too late"))) == row["runs"]
+    assert house.find("dead") == []
+
+
+def test_a_list_and_a_discard_find_the_same_runs_by_their_error(house: House) -> None:
+    _kill(house, ["\u0141\xf3d\u017a", "\u0142\xf3d\u017a", "lodz", "100%"])
+    for error in ("none", "%", "lodz", "\u0142\xf3d\u017a"):
+        listed = {row["job_id"] for row in house.find("dead", error=error)}
+        assert {key.job_id for key in house.run(house.store.discard(DeadFilter(error=error), "no")).runs} == listed

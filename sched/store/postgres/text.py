@@ -158,7 +158,10 @@ ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty
 A scan along the index run_claimed then skips the entries of ended runs, which an old snapshot keeps from being vacuumed.
 """
 
-CAUSE = r"regexp_replace(left(reason, 200), '\S*[0-9]\S*', '#', 'g')"
+_SPACES = r"[\t-\r\u001c-\u0020\u0085\u00a0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000]+"
+"""White space as Python sees it. In Postgres, the class of spaces depends on the locale."""
+_WORDS = f"btrim(regexp_replace(left(reason, 200), '{_SPACES}', ' ', 'g'))"
+CAUSE = f"coalesce(nullif(regexp_replace({_WORDS}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
 """The cause of a dead run, as `rota.sched.model.dead.cause_of` returns it."""
 
 SAME_RUN = "(r.job_id, r.scheduled_for) >= (x.id, x.tick) and (r.job_id, r.scheduled_for) <= (x.id, x.tick)"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import covered
-from rota.sched.model.dead import cause_of
+from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.ledger import Run, shifted
 from rota.sched.model.names import split_handler
 from rota.sched.store import dead
@@ -104,7 +104,7 @@ class Dead(Upkeep):
 
 
 def _dead_row(run: Run, which: DeadFilter) -> DeadRow:
-    matches = (which.error or "").lower() in f"{run.reason} {run.errors}".lower()
+    matches = mentions(which.error or "", run.reason, run.errors)
     matches = matches and which.cause in {None, cause_of(str(run.reason))}
     redrives = len(json.loads(run.lineage or "[]"))
     return DeadRow(*run.key, datetime.fromisoformat(str(run.ended_at)), run.handler, matches, redrives, revived=False)

@@ -12,7 +12,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.version import __version__
-from rota.sched.model.dead import cause_of
+from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.expect import Expected
 from rota.sched.model.ledger import seconds_between, shifted
 from rota.sched.model.states import OUTCOMES, STATES
@@ -96,15 +96,17 @@ class Reading(Dead):
         if which.state is not None:
             held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
             where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
-        if which.error is not None:
+        sought = which.error if kind == "dead" else None  # as a redrive does it: each database has its own idea of case
+        if which.error is not None and sought is None:
             text = sa.func.lower(sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.errors, ""))
             where.append(text.contains(which.error.lower(), autoescape=True))
         order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
         for pair in (which.args or {}).items():  # finds too much: the last line compares the values
             words = (json.dumps(each, ensure_ascii=False)[1:-1] for each in pair)
             where += [c.args.contains(word, autoescape=True) for word in words]
-        limit = which.limit if which.args is None and which.cause is None else None
+        limit = which.limit if which.args is None and which.cause is None and sought is None else None
         rows: list[Any] = yield Query(sa.select(table).where(*where).order_by(*order).limit(limit))
+        rows = [row for row in rows if sought is None or mentions(sought, row.reason, row.errors)]
         late = {row.id: each._asdict() for row, each in (yield from self._overdue())} if jobs else {}
         shown = [_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows]
         if which.cause is not None:
