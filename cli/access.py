@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 from rota.cli import common, output
-from rota.cli.common import STORE, add_group, command, text
+from rota.cli.common import MAY_BE_EMPTY, STORE, add_group, command, text
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 
@@ -18,7 +18,7 @@ group = add_group("access", "Manage the rights of AMQP users. Changes take effec
 LIMITS = {
     "handler": text("Only jobs of this handler. rota_command always has to be named.", "HANDLER"),
     "queue": text("Only jobs of this queue.", "QUEUE"),
-    "tenant": text("Only jobs of this tenant. '' stands for jobs without a tenant.", "TENANT"),
+    "tenant": Annotated[text("Only jobs of this tenant. '' stands for jobs without a tenant.", "TENANT"), MAY_BE_EMPTY],
     **STORE,
 }
 User = Annotated[str, typer.Argument(metavar="USER", help="The AMQP user. '*' stands for every sender.")]
@@ -86,8 +86,6 @@ def _rights(user: str, actions: str, **limits: str | None) -> list[Right]:
     """Returns a right for each of the actions, which are separated by commas."""
     from rota.sched.model.access import Right  # noqa: PLC0415 - keeps `rota --help` fast
 
-    if not user:
-        raise UsageError("the user is empty: give an AMQP user, or '*' for every sender")
     for what, name in limits.items():
         if name is not None and (what, name) != ("tenant", ""):
             check_name(name, what)

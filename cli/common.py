@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Any, get_args
 import typer
 from rota.cli import output
 from rota.sched.base import deprecation
-from rota.sched.base.arguments import MOST, check_storable, quoted
+from rota.sched.base.arguments import MOST, check_filled, check_storable, quoted
 from rota.sched.base.durations import instant, seconds
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.member.settings import Settings
@@ -112,7 +112,8 @@ def command(
         in its `**` parameter.
     group: the group to which the command belongs.
 
-    Every command also has --json, which the functions in `output` follow.
+    Every command also has --json, which the functions in `output` follow. It refuses empty options and arguments, unless their
+    type has the mark MAY_BE_EMPTY.
     """
     shared = {**(options or {}), "json": flag("--json", "Print JSON for scripts: one object, or one object per line.")}
 
@@ -126,8 +127,12 @@ def command(
             default = False if get_args(kind)[0] is bool else None
             parameters.append(Parameter(name, Parameter.KEYWORD_ONLY, default=default, annotation=kind))
 
+        free = {each.name for each in parameters if MAY_BE_EMPTY in get_args(each.annotation)}
+        parameters.append(Parameter("line", Parameter.KEYWORD_ONLY, annotation=typer.Context))
+
         @wraps(function)
-        def run(*, json: bool, **values: Any) -> None:
+        def run(*, line: typer.Context, json: bool, **values: Any) -> None:
+            _refuse_empty(line, {name: value for name, value in values.items() if name not in free})
             context = copy_context()  # so that another command in this process does not inherit --json
             context.run(output.scripted.set, json)
             context.run(deprecation.outlet.set, cache(output.complain))
@@ -140,6 +145,19 @@ def command(
         return function
 
     return add
+
+
+MAY_BE_EMPTY = "may be empty"
+"""Marks an option for which an empty value has a meaning of its own, or does no harm: `Annotated[text(...), MAY_BE_EMPTY]`."""
+
+
+def _refuse_empty(line: typer.Context, values: Mapping[str, Any]) -> None:
+    """Raises UsageError for an empty option or argument, such as `--error "$UNSET"`."""
+    for each in line.command.params:
+        value = values.get(each.name or "")
+        what = each.opts[0] if each.param_type_name == "option" else f"the argument {each.metavar or each.name}"
+        for word in value if isinstance(value, list | tuple) else [value]:
+            check_filled(word, what)
 
 
 def text(help_text: str, metavar: str | None = None, *names: str, **more: Any) -> Any:
@@ -166,6 +184,7 @@ def moment(value: str | None, what: str) -> datetime | None:
     """Parses an instant, or a duration before now by this host's clock. `what` is the name of the option."""
     if value is None:
         return None
+    check_filled(value, what)
     if value[-1:] in "smhdw" or value.isdigit():
         return datetime.now(UTC) - timedelta(seconds=seconds(value, what))
     return instant(value, what)
@@ -210,7 +229,7 @@ PERIOD = {
     "error": text("Only runs with this text in their errors.", "TEXT"),
 }
 DEATHS = {**PERIOD, "cause": text("Only runs with this cause, as `rota dead --causes` prints it.", "CAUSE")}
-REASON = {"reason": text("The reason, for the job's record.", "TEXT")}
+REASON = {"reason": Annotated[text("The reason, for the job's record.", "TEXT"), MAY_BE_EMPTY]}
 
 
 DEV_FOLDER, DEV_FILE = ".rota", "dev.db"

@@ -10,11 +10,11 @@ import signal
 import sys
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common, output
-from rota.cli.common import DEATHS, command, count, flag, json_object, several, text
+from rota.cli.common import DEATHS, MAY_BE_EMPTY, command, count, flag, json_object, several, text
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.model.dead import ELSEWHERE, SPARED
 
@@ -60,7 +60,7 @@ def redrive(
 
 @command(
     "rota discard --queue mail --until 7d --reason 'too late' --dry-run",
-    options={**WHICH, "reason": text("The reason, for the runs' history.", "TEXT")},
+    options={**WHICH, "reason": Annotated[text("The reason, for the runs' history.", "TEXT"), MAY_BE_EMPTY]},
 )
 def discard(runs: list[str] | None, store: str | None, **which: Any) -> None:
     """Discard dead runs.

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common, output
-from rota.cli.common import REASON, STORE, add_group, command, count, text
+from rota.cli.common import MAY_BE_EMPTY, REASON, STORE, add_group, command, count, text
 from rota.sched.base.durations import seconds
 
 if TYPE_CHECKING:
@@ -14,7 +14,11 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 group = add_group("limits", "List limits, and change them without a deployment.")
-KEY = {"key": text("Only for this key, such as a customer or tenant.", "KEY")}
+KEY = {
+    "key": Annotated[
+        text("Only for this key, such as a customer or tenant. '' stands for runs without one.", "KEY"), MAY_BE_EMPTY
+    ]
+}
 Name = Annotated[
     str, typer.Argument(metavar="NAME", help="The name of a limit in the code, queue:QUEUE or tenant:TENANT.")
 ]

@@ -40,6 +40,15 @@ def check_text(text: object, what: str, limit: int) -> None:
     check_storable(text, what)
 
 
+def check_filled(value: object, what: str) -> None:
+    """Checks that a text is not empty or blank, as it is if it comes from a variable that was never set.
+
+    Such a text must not count as "not given": a filter would then select everything, and an option would have its default.
+    """
+    if isinstance(value, str) and not value.strip():
+        raise UsageError(f"{what} is empty ({quoted(value)}): give a value, or leave it out")
+
+
 def check_storable(text: str, what: str) -> None:
     """Checks that a text has only characters that Postgres can store."""
     if "\0" in text:

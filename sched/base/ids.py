@@ -79,7 +79,7 @@ def split_run(text: str) -> tuple[str, str | None]:
 
     Raises UsageError unless T is RFC 3339 text with an offset.
     """
-    if not isinstance(text, str) or len(text) > 200 or not text.isprintable():
+    if not isinstance(text, str) or len(text) > 200 or not text.isprintable() or not text.strip():
         raise UsageError(
             f"{quoted(text)} is not a job: give its id, the beginning of its id, its name, or JOB@SCHEDULED_FOR"
         )

@@ -12,9 +12,9 @@ import time
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
 
-from rota.sched.base.arguments import check_text
+from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
-from rota.sched.base.errors import RotaError
+from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.explain import as_json
 from rota.sched.base.ids import split_run
 from rota.sched.client import dead, plans
@@ -100,11 +100,13 @@ class Requests:
     """
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
-        if name:
+        if name is not None:
             check_text(name, "name", requests.SCOPE_LIMIT)
         self.store = store
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
+        if not self._timeout:
+            raise UsageError(f"timeout is {quoted(timeout)}: give more than 0 seconds, or leave it out")
 
     @classmethod
     def open(cls, store_url: str, name: str | None = None, *, timeout: Duration = PATIENCE) -> Self:
@@ -123,6 +125,10 @@ class Requests:
             UsageError: the URL is invalid.
         """
         return cls(open_store(store_url), name, timeout)
+
+    def _by(self, by: str | None) -> str:
+        """The name for the record of a change."""
+        return self.name if by is None or by == "" else by
 
     def _work(self, plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
         step = partial(next, plan)
@@ -246,7 +252,7 @@ class Requests:
             Conflict: the job has another version. The message says who changed it.
         """
         args = as_json(args, "args")
-        change = Update(by or self.name, reason, when=when, args=args, parts=parts, version=version, run_now=run_now)
+        change = Update(self._by(by), reason, when=when, args=args, parts=parts, version=version, run_now=run_now)
         return (yield from plans.surely(lambda _: self.store.change(target, change)))
 
     @_request
@@ -261,7 +267,7 @@ class Requests:
         Raises:
             NotFound: the job does not exist or has already ended.
         """
-        return (yield from plans.single(self.store.change(target, Pause(by or self.name, reason))))
+        return (yield from plans.single(self.store.change(target, Pause(self._by(by), reason))))
 
     @_request
     def resume(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[Held]:
@@ -269,7 +275,7 @@ class Requests:
 
         A job that runs once starts now if it is late. Takes the same arguments as `pause`, and raises the same errors.
         """
-        return (yield from plans.single(self.store.change(target, Resume(by or self.name, reason))))
+        return (yield from plans.single(self.store.change(target, Resume(self._by(by), reason))))
 
     @_request
     def trigger(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[Triggered]:
@@ -284,7 +290,7 @@ class Requests:
             NotFound: the job does not exist or has already ended.
             Refused: the job runs only once, or another run is alive and the overlap policy is not "allow".
         """
-        change = Trigger(by or self.name, reason)
+        change = Trigger(self._by(by), reason)
         return (yield from plans.surely(lambda _: self.store.change(target, change)))
 
     @_request
@@ -298,12 +304,12 @@ class Requests:
             by: the name of the user who pauses it. Default: the name of this client.
             reason: the reason, as `rota status` shows it.
         """
-        return (yield from plans.single(self.store.change(queue, Pause(by or self.name, reason, queue=True))))
+        return (yield from plans.single(self.store.change(queue, Pause(self._by(by), reason, queue=True))))
 
     @_request
     def resume_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[Held]:
         """Resumes a paused queue. Its late jobs run as after an outage. Takes the same arguments as `pause_queue`."""
-        return (yield from plans.single(self.store.change(queue, Resume(by or self.name, reason, queue=True))))
+        return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
 
     @_request
     def get(self, target: str) -> Plan[JobView]:
@@ -402,14 +408,14 @@ class Requests:
             queue, handler, tenant: only runs with these values.
             error: only runs with this text in their reason or errors.
             cause: only runs with this cause, as `rota dead --causes` prints it.
-            since, until: only runs that died in this period.
+            since, until: only runs that died in this period. `until` also works together with the names of jobs.
             limit: the most runs to redrive.
             max_redrives: skip runs that were already redriven this many times.
 
         Raises:
-            UsageError: the call selects no runs, or no handler accepts the new arguments.
+            UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
         """
-        chosen = dead.dead_filter((yield from dead.named_runs(self.store, runs)), everything=everything, **which)
+        chosen = yield from dead.selecting(self.store, runs, which, everything=everything)
         how = dead.how_to_redrive(self.name, as_json(args, "args"), per_second)
         return (yield from dead.redriving(self.store, chosen, how, progress=progress, dry_run=dry_run))
 
@@ -427,7 +433,7 @@ class Requests:
 
         Selects the runs in the same way as `redrive`, and takes the same `dry_run` and `progress`.
         """
-        chosen = dead.dead_filter((yield from dead.named_runs(self.store, runs)), everything=everything, **which)
+        chosen = yield from dead.selecting(self.store, runs, which, everything=everything)
         why = dead.why_discarded(self.name, reason)
         return (yield from dead.discarding(self.store, chosen, why, progress=progress, dry_run=dry_run))
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from rota.sched.base.arguments import check_callback, check_count, check_flags, check_text, quoted
-from rota.sched.base.durations import utc
+from rota.sched.base.arguments import check_callback, check_count, check_filled, check_flags, check_text, quoted
+from rota.sched.base.durations import rfc3339, utc
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey, split_run
 from rota.sched.model import request as requests
@@ -53,6 +53,8 @@ class Which(TypedDict, total=False):
 def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **which: Unpack[Which]) -> DeadFilter:
     """Returns the filter for a request. Raises UsageError if the request selects no runs, or has both runs and filters."""
     check_flags(everything=everything)
+    if unknown := which.keys() - Which.__optional_keys__:
+        raise UsageError(f"unknown filter {min(unknown)!r}: use {', '.join(Which.__annotations__)}")
     given: dict[str, Any] = {name: value for name, value in which.items() if value is not None}
     described = everything or bool(given.keys() - {"limit", "max_redrives"})
     if not runs and not described:
@@ -68,20 +70,32 @@ def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **whi
             check_count(value, name, least=int(name == "limit"))
         else:
             check_text(value, name, requests.REASON_LIMIT)
+            check_filled(value, name)
     return DeadFilter(list(map(_key, runs)), **given)
 
 
-def named_runs(store: Store, names: Sequence[str | RunKey]) -> Plan[list[RunKey]]:
-    """Returns the named runs. The name of a job stands for all its dead runs."""
+def selecting(store: Store, names: Sequence[str | RunKey], which: Which, *, everything: bool) -> Plan[DeadFilter]:
+    """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs."""
+    until = which.get("until")
+    if until is not None and names and not any(isinstance(name, RunKey) or split_run(name)[1] for name in names):
+        until, which = utc(until, "until"), {**which, "until": None}
+    else:
+        until = None
+    return dead_filter((yield from named_runs(store, names, until)), everything=everything, **which)
+
+
+def named_runs(store: Store, names: Sequence[str | RunKey], until: datetime | None = None) -> Plan[list[RunKey]]:
+    """Returns the named runs. The name of a job stands for all its runs that are dead, and have died by `until`."""
     runs: list[RunKey] = []
     for name in names:
         job, tick = name if isinstance(name, RunKey) else split_run(name)
         if tick is not None:
             runs.append(RunKey(job, tick))
             continue
-        page: Page = yield store.find("dead", Filter(job=job, limit=PORTION + 1))
+        page: Page = yield store.find("dead", Filter(job=job, until=until, limit=PORTION + 1))
         if not page.rows:
-            raise NotFound(f"job {job!r} has no dead runs: `rota explain {job}` says what happened to it")
+            when = "" if until is None else f" from before {rfc3339(until)}"
+            raise NotFound(f"job {job!r} has no dead runs{when}: `rota explain {job}` says what happened to it")
         if len(page.rows) > PORTION:
             raise UsageError(
                 f"job {job!r} has more than {PORTION} dead runs: select them with filters, such as --handler"
@@ -108,7 +122,7 @@ def how_to_redrive(by: str, args: Mapping[str, Any] | None, per_second: float | 
 
 def why_discarded(by: str, reason: str | None) -> str:
     """Returns the reason that history records for discarded runs. Raises UsageError if `reason` cannot be stored."""
-    check_text(reason or "", "reason", requests.REASON_LIMIT)
+    check_text("" if reason is None else reason, "reason", requests.REASON_LIMIT)
     return f"discarded by {by}: {reason}" if reason else f"discarded by {by}"
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.client import plans
 from rota.sched.model import request as requests
@@ -46,6 +47,11 @@ def applying(store: Store, app: App, by: str, *, prune: bool, dry_run: bool) -> 
 
     Raises Conflict if a name belongs to another schedule. Then nothing has changed.
     """
+    from rota.sched.handlers.app import App  # noqa: PLC0415 - most clients need no handlers
+
+    if not isinstance(app, App):
+        raise UsageError(f"app is {quoted(app)}: give a rota.App")
+    check_flags(prune=prune, dry_run=dry_run)
     wanted = {name: _job(app, name) for name in app.schedules}
     page: Page = yield store.find("schedule", Filter(limit=None))
     stored = {row["name"]: row for row in page.rows if row["name"]}

@@ -31,11 +31,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal
 
-from rota.sched.base.durations import rfc3339, seconds
-from rota.sched.base.errors import RotaError
+from rota.sched.base.arguments import quoted
+from rota.sched.base.durations import rfc3339, seconds, utc
+from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
 from rota.sched.client.client import Client
+from rota.sched.handlers.app import App
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.model.policy import NO_POLICY, Policy
@@ -53,7 +55,6 @@ if TYPE_CHECKING:
     from typing import Self
 
     import sqlalchemy as sa
-    from rota.sched.handlers.app import App
     from rota.sched.model.run import Begun, Dispatch, End
     from rota.sched.store.transaction import Transaction
 
@@ -114,8 +115,10 @@ class Sandbox:
     """
 
     def __init__(self, app: App, start: datetime | None = None) -> None:
+        if not isinstance(app, App):
+            raise UsageError(f"app is {quoted(app)}: give a rota.App")
         self.app = app
-        self.now = start or datetime.now(UTC)
+        self.now = datetime.now(UTC) if start is None else utc(start, "start")
         """The time of the store. `advance` moves it."""
         self.runs: list[Ran] = []
         """All attempts so far, in order."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from rota.sched.base import deprecation
-from rota.sched.base.arguments import quoted
+from rota.sched.base.arguments import check_filled, quoted
 from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
@@ -113,10 +113,9 @@ class Settings:
                 )
         for name, (low, high) in _NUMBERS.items():
             object.__setattr__(self, name, _number(name, getattr(self, name), low, high))
-        for name in ("queues", "web_operators", "web_names"):
+        for name in ("web_operators", "web_names"):
             object.__setattr__(self, name, _names(getattr(self, name)))
-        for queue in self.queues:
-            check_name(queue, "queue")
+        object.__setattr__(self, "queues", _queues(self.queues))
         object.__setattr__(self, "broker", _with_password(self.broker, self.broker_password))
         _check_namespace(self.namespace)
         if self.log_level not in LEVELS:
@@ -143,6 +142,9 @@ class Settings:
         """
         found = {f.name: environ[_variable(f.name)] for f in fields(cls) if environ.get(_variable(f.name))}
         given = {name: value for name, value in overrides.items() if value is not None}
+        if "history_keep" in overrides and not given.keys() & {"history_keep", "history_days"}:
+            # This is a scheduler, which would delete all history that is older than the default.
+            check_filled(environ.get("ROTA_HISTORY_KEEP"), "ROTA_HISTORY_KEEP")
         if days := environ.get("ROTA_HISTORY_DAYS"):
             found["history_days"] = days
         return cls(**_with_history_keep(found, given))
@@ -192,6 +194,12 @@ def _with_history_keep(found: Mapping[str, Any], given: Mapping[str, Any]) -> di
 def _names(value: str | tuple[str, ...]) -> tuple[str, ...]:
     """Splits names that are separated by commas."""
     return tuple(value.replace(",", " ").split()) if isinstance(value, str) else value
+
+
+def _queues(value: str | tuple[str, ...]) -> tuple[str, ...]:
+    if value and not _names(value):
+        raise UsageError(f"ROTA_QUEUES is {quoted(value)}: name a queue, or unset it to serve all queues")
+    return tuple(check_name(queue, "queue") for queue in _names(value))
 
 
 def _with_password(url: str, password: str) -> str:

@@ -123,7 +123,7 @@ class Change(Generic[T]):
     sender: Sender | None = None
 
     def __post_init__(self) -> None:
-        check_text(self.reason or "", "reason", requests.REASON_LIMIT)
+        check_text("" if self.reason is None else self.reason, "reason", requests.REASON_LIMIT)
         check_text(self.by, "by", requests.SCOPE_LIMIT)
 
 

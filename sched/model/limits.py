@@ -13,8 +13,8 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.arguments import MOST, check_count, check_text, quoted
-from rota.sched.base.durations import UNITS, duration_text, rfc3339
+from rota.sched.base.arguments import MOST, check_count, check_filled, check_text, quoted
+from rota.sched.base.durations import UNITS, duration_text, rfc3339, seconds
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.model.policy import classes, given, positive
@@ -97,7 +97,8 @@ class Breaker:
         if isinstance(self.failures, bool) or not isinstance(self.failures, int | float) or not 0 < self.failures <= 1:
             raise UsageError(f"Breaker failures is {quoted(self.failures)}: give a part such as 0.5")
         for name in ("within", "pause", "cap"):
-            object.__setattr__(self, name, positive(getattr(self, name), f"Breaker {name}"))
+            what = f"Breaker {name}"
+            object.__setattr__(self, name, positive(seconds(getattr(self, name), what), what))
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +137,7 @@ class Limit:
                 raise UsageError(f"limit {self.name}: {name} is {quoted(value)}: give {kind.__name__}(...)")
         if self.key is not None:
             check_text(self.key, f"limit {self.name}: key", 100)
+            check_filled(self.key, f"limit {self.name}: key")
         elif self.each is not None:
             raise UsageError(f"limit {self.name} has each, but no key: give key= the name of an argument, or 'tenant'")
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, get_args
 
-from rota.sched.base.arguments import check_text, quoted
+from rota.sched.base.arguments import check_filled, check_text, quoted
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import check_json
@@ -156,7 +156,7 @@ def new_job(
     if tenant is not None:
         check_name(tenant, "tenant")
     _check_identity(key, scope, name, when)
-    on_conflict = options.get("on_conflict") or "refuse"
+    on_conflict = "refuse" if (chosen := options.get("on_conflict")) is None else chosen
     _check_conflict(on_conflict, key, when)
     args = args_text(call.args)
     own = policy(options.get("retry"), options.get("timeout"), options.get("expires"), options.get("expect"))
@@ -258,8 +258,7 @@ def check_expect(own: Policy, when: When | None) -> None:
 def _check_identity(key: str | None, scope: str, name: str | None, when: When) -> None:
     if key is not None:
         check_text(key, "key", 200)
-        if not key:
-            raise UsageError("key is empty: give 1 to 200 characters, or leave it out")
+        check_filled(key, "key")
     check_text(scope, "scope", SCOPE_LIMIT)
     if name is None:
         return

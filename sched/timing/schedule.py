@@ -136,7 +136,7 @@ def _plain(value: Any) -> Any:
 
 
 def _dates(values: Iterable[date | str]) -> tuple[str, ...]:
-    if isinstance(values, str) or not isinstance(values, Iterable):
+    if isinstance(values, str | bytes) or not isinstance(values, Iterable):
         raise UsageError(f"exclude is {quoted(values)}: give a list of dates")
     found = {_date(value) for value in values}
     if len(found) > 1000:
@@ -169,7 +169,7 @@ def at(instant_: datetime, *, tz: str | None = None) -> Once:
         UsageError: the datetime has no time zone, or has one in addition to `tz`.
     """
     if tz is None:
-        return Once(at=instant_)
+        return Once(at=utc(instant_, "at"))
     check_text(tz, "tz", _LONGEST)
     return Once(at=instant_of(instant_, tz))
 
