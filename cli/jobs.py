@@ -12,7 +12,7 @@ import typer
 from rota.cli import common, output
 from rota.cli.common import REASON, STORE, add_group, command, count, flag, json_object, text
 from rota.sched.base.durations import seconds
-from rota.sched.base.errors import NotFound, RunFailed, TimedOut, UsageError
+from rota.sched.base.errors import NotFound, ResultLost, RunFailed, TimedOut, UsageError
 from rota.sched.timing.policies import misfires
 
 if TYPE_CHECKING:
@@ -152,8 +152,9 @@ def _print_result(client: Client, ref: JobRef, timeout: str) -> None:
     """Waits for the result of a job and prints it."""
     try:
         result = client.wait(ref, timeout)
-    except (RunFailed, TimedOut) as error:
-        output.report({**_described(ref), "outcome": getattr(error, "outcome", None), "result": None})
+    except (RunFailed, ResultLost, TimedOut) as error:
+        outcome = "succeeded" if isinstance(error, ResultLost) else getattr(error, "outcome", None)
+        output.report({**_described(ref), "outcome": outcome, "result": None})
         raise
     output.report({**_described(ref), "outcome": "succeeded", "result": result}, output.json_line(result))
 

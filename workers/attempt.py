@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.base.masks import mask_text
-from rota.sched.base.storable import clean
+from rota.sched.base.storable import clean, loads
 from rota.sched.handlers.app import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.ledger import entry
 from rota.sched.model.policy import NO_POLICY, Retry
-from rota.sched.model.run import End
+from rota.sched.model.run import NO_RESULT, End
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.workers import results
 
@@ -103,7 +103,7 @@ class Attempt:
     def arguments(self) -> dict[str, Any]:
         """Returns the arguments by name. Raises NoRetry if the stored arguments are invalid."""
         try:
-            args = json.loads(self.run.args)
+            args = loads(self.run.args)
         except (ValueError, RecursionError) as error:
             raise NoRetry(f"the stored args cannot be read: {error}") from None
         if not isinstance(args, dict):
@@ -166,9 +166,22 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
 
 def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:
     """Returns the end after the handler's own transaction has completed the run. A result set in the transaction stays."""
-    if error is not None:
-        return attempt.end("completed", error=describe(attempt.run.attempt, error, after_commit=True))
-    return attempt.end("completed") if attempt.kept else success(attempt, value)._replace(kind="completed")
+    entry = None if error is None else describe(attempt.run.attempt, error, after_commit=True)
+    if attempt.kept:
+        return attempt.end("completed", error=entry)
+    if error is not None and attempt.result is None:
+        why = f"its handler ended with {_name(error)} after its transaction had committed"
+        return attempt.end("completed", results.never_returned(attempt.handler.returns, why), error=entry)
+    end = success(attempt, value)
+    return end._replace(kind="completed", result=end.result or NO_RESULT, error=entry)
+
+
+def after_lost_commit(attempt: Attempt, end: End) -> End:
+    """Returns the end that settles the result, if the handler's transaction has completed the run without an answer."""
+    if end.kind == "succeeded":
+        return end._replace(kind="completed", result=end.result or NO_RESULT)
+    why = "its handler did not return, because the answer to its commit was lost"
+    return attempt.end("completed", results.never_returned(attempt.handler.returns, why), NO_RESULT)
 
 
 def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: float) -> End:
@@ -196,12 +209,12 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     return attempt.end("dead", final, error=entry)
 
 
-def success(attempt: Attempt, value: Any = None) -> End:
+def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
     """Returns the end of a successful attempt, with the result that the handler set or returned.
 
-    If the result cannot be stored, `reason` says why.
+    If the result cannot be stored, `reason` says why. Without `value`, the handler is still running, and a result can follow.
     """
-    text, reason = results.stored(value if attempt.result is None else attempt.result[0])
+    text, reason = results.stored(attempt.handler.returns, value if attempt.result is None else attempt.result[0])
     return attempt.end("succeeded", reason, result=text)
 
 

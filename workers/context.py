@@ -12,9 +12,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, UsageError
-from rota.sched.base.storable import clean, clean_json
+from rota.sched.base.storable import clean
 from rota.sched.client.plans import all_or_none
-from rota.sched.model.request import JSON_LIMIT, REASON_LIMIT, new_job
+from rota.sched.model.request import REASON_LIMIT, new_job
 from rota.sched.store.shared import SharedAsyncLink, SharedLink
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
@@ -71,7 +71,7 @@ class RunContext:
         return self._transaction
 
     def result(self, value: Any) -> None:
-        results.check(value)
+        results.check(self._attempt.handler.returns, value)
         self._attempt.result = (value,)
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
@@ -107,9 +107,7 @@ class RunContext:
         return None if self._attempt.checkpoint is None else json.loads(self._attempt.checkpoint)
 
     def _checkpoint(self, value: Any, run: Callable[..., Any]) -> Work[None]:
-        text = clean_json(json.dumps(value, ensure_ascii=False, allow_nan=False))
-        if (size := len(text.encode())) > JSON_LIMIT:
-            raise UsageError(f"the checkpoint has {size} bytes, the limit is {JSON_LIMIT}: store the data elsewhere")
+        text = results.checkpoint(value)
         _check(self._attempt, (yield run(self._pools.store.settle([self._attempt.end("checkpoint", result=text)]))))
         self._attempt.checkpoint = text
 

@@ -38,7 +38,7 @@ from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.request import REASON_LIMIT
 from rota.sched.model.run import Begins, End
 from rota.workers import failures
-from rota.workers.attempt import Attempt, Bundle, Job, judge
+from rota.workers.attempt import Attempt, Bundle, Job, after_lost_commit, judge
 from rota.workers.messages import FairQueue, Messages
 
 if TYPE_CHECKING:
@@ -349,6 +349,9 @@ class Pipeline:
         """Handles a rejected end: the run has another fence by now, or a user has requested a cancel."""
         if standing.fence == end.fence:
             self._end(attempt, attempt.end("cancelled", "cancelled while it ran", error=end.error))
+            return
+        if standing.state is None and attempt.committing and not attempt.kept:
+            self._end(attempt, after_lost_commit(attempt, end))
             return
         self._free_slot(attempt)
         if standing.state is None and (attempt.sent or attempt.committing):

@@ -6,6 +6,7 @@
     - Conflict: the key or name belongs to another request, or the job has changed since it was read
     - Superseded: another attempt has taken over the run, so this write was rejected
 - RunFailed: the run that a client waited for did not succeed (exit code 1)
+- ResultLost: the run that a client waited for has succeeded, but its result was not kept (exit code 1)
 - TimedOut: the run that a client waited for has not ended in time (exit code 1)
 - StoreFault: the store rejected a statement for an unexpected reason (exit code 1)
 - Unreachable: the store or the broker did not answer, or is not set up (exit code 3)
@@ -72,6 +73,20 @@ class RunFailed(RotaError):
     run: str
     outcome: str
     reason: str | None
+
+
+class ResultLost(RotaError):
+    """The run that `Client.wait` waited for has succeeded, but the store does not have its result, or not unchanged.
+
+    The work is done, so do not submit the job again.
+
+    run: the run, as JOB@TIME.
+    reason: why the result was not kept.
+    """
+
+    code = "result_lost"
+    run: str
+    reason: str
 
 
 class TimedOut(RotaError, TimeoutError):

@@ -1,11 +1,20 @@
-"""What every store can keep of a text."""
+"""What every store can keep of a text or a JSON value. Pure.
+
+Postgres keeps JSON as jsonb, which has no order of keys, no -0.0 and no exponents. The other stores keep the text. To make them
+behave alike, Rota writes to jsonb through `for_jsonb`, and reads the values of users with `loads`.
+"""
 
 from __future__ import annotations
 
+import json
 import re
+from decimal import Decimal
+from typing import Any
 
 _NUL = re.compile(r"(?<!\\)((?:\\\\)*)\\u0000")
 """Matches an escaped NUL in JSON text. After an odd number of backslashes, `\\u0000` is not one."""
+_TEXT_OR_LARGE = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|(\d(?:\.\d+)?e\+\d+)')
+"""Matches a string in JSON text, or else a float from 1e16 on, as Python writes it."""
 
 
 def clean(text: str) -> str:
@@ -15,4 +24,37 @@ def clean(text: str) -> str:
 
 def clean_json(text: str) -> str:
     """Replaces characters in JSON text that a jsonb column cannot store."""
-    return clean(_NUL.sub(r"\1\\ufffd", text))
+    return clean(_NUL.sub(r"\1\\ufffd", text) if "\\u0000" in text else text)
+
+
+def for_jsonb(text: str) -> str:
+    """Writes the large floats of JSON text with a decimal point. Otherwise jsonb would return them as whole numbers."""
+    if "e+" not in text:
+        return text
+    return _TEXT_OR_LARGE.sub(lambda found: f"{Decimal(found[1]):.1f}" if found[1] else found[0], text)
+
+
+def _in_order(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Orders the keys of an object as jsonb does: the shortest first, and then by their bytes."""
+    if len(pairs) > 1:
+        pairs.sort(key=lambda pair: (len(pair[0].encode(errors="surrogatepass")), pair[0]))
+    return dict(pairs)
+
+
+def _distinct(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    members = _in_order(pairs)
+    if len(members) < len(pairs):
+        keys = [key for key, _ in pairs]
+        raise ValueError(f"two keys of a dict become {max(members, key=keys.count)!r:.100}: use only text as keys")
+    return members
+
+
+def _unsigned_zero(text: str) -> float:
+    return float(text) or 0.0
+
+
+loads = json.JSONDecoder(object_pairs_hook=_in_order, parse_float=_unsigned_zero).decode
+"""Returns the value of JSON text as it would come back from jsonb."""
+
+checked_loads = json.JSONDecoder(object_pairs_hook=_distinct, parse_float=_unsigned_zero).decode
+"""The same as `loads`, but raises ValueError if an object has a key twice, as after `json.dumps({1: "a", "1": "b"})`."""

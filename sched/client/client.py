@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import RotaError, UsageError
-from rota.sched.base.explain import as_json
 from rota.sched.base.ids import split_run
 from rota.sched.client import dead, plans
 from rota.sched.client.declared import applying
 from rota.sched.client.waiting import waiting
+from rota.sched.handlers.unannotated import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
 from rota.sched.model.job import JobRef
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rota.sched.client.declared import Applied
     from rota.sched.client.explain import Reason
     from rota.sched.client.plans import Plan
-    from rota.sched.handlers.app import App
+    from rota.sched.handlers.app import App, Handler
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, Held, Triggered
     from rota.sched.model.job import Call
@@ -251,7 +251,7 @@ class Requests:
             NotFound: the job does not exist or has already ended.
             Conflict: the job has another version. The message says who changed it.
         """
-        args = as_json(args, "args")
+        args = by_name(args)
         change = Update(self._by(by), reason, when=when, args=args, parts=parts, version=version, run_now=run_now)
         return (yield from plans.surely(lambda _: self.store.change(target, change)))
 
@@ -324,27 +324,34 @@ class Requests:
         return (yield from plans.single(self.store.show(*split_run(target))))
 
     @_request
-    def wait(self, target: str | JobRef | RunKey, timeout: Duration | None = None) -> Plan[Any]:
+    def wait(
+        self,
+        target: str | JobRef | RunKey,
+        timeout: Duration | None = None,
+        *,
+        handler: Handler[..., Any] | None = None,
+    ) -> Plan[Any]:
         """Waits until a run has ended, and returns its result: the handler's return value, or what it passed to `ctx.result`.
 
-        Reads the store again after 50 ms, and then less often, down to once a second. It continues after an outage of the store.
+        If `wait` knows the handler, the result has the type of the handler's return annotation. Otherwise it is JSON.
 
-        A dead run raises RunFailed at once. If you redrive the run, call `wait` again. A handler that uses `ctx.transaction()`
-        should call `ctx.result` in that block: its return value is stored a moment after the run has ended, which can be too late
-        for `wait`.
+        Reads the store again after 50 ms, and then less often, down to once a second. It continues after an outage of the store.
+        A dead run raises RunFailed at once. If you redrive the run, call `wait` again.
 
         Args:
             target: the result of `submit`, or the id or key of a job that runs once. For a schedule, one of its runs as `JOB@TIME`.
             timeout: the longest time to wait. Default: without end. If the store does not answer, a request can take longer, up to
                 the timeout of this client.
+            handler: the job's handler. The result of `submit` already knows it.
 
         Raises:
             RunFailed: the run is dead, or was cancelled, skipped or discarded, or has expired. `outcome` and `reason` say why.
+            ResultLost: the run has succeeded, but the store does not have its result, or not unchanged. `reason` says why.
             TimedOut: the run has not ended in time. This is also a `TimeoutError`. The message says what the run waits for.
             UsageError: the job is a schedule, and you have not named a run.
             NotFound: the job does not exist. A job that you submitted with `connection` exists after your commit.
         """
-        return (yield from waiting(self.store, target, timeout))
+        return (yield from waiting(self.store, target, timeout, handler))
 
     @_request
     def explain(self, target: str) -> Plan[list[Reason]]:
@@ -416,7 +423,7 @@ class Requests:
             UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
         """
         chosen = yield from dead.selecting(self.store, runs, which, everything=everything)
-        how = dead.how_to_redrive(self.name, as_json(args, "args"), per_second)
+        how = dead.how_to_redrive(self.name, by_name(args), per_second)
         return (yield from dead.redriving(self.store, chosen, how, progress=progress, dry_run=dry_run))
 
     @_request

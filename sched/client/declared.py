@@ -8,8 +8,10 @@ names the version that it is meant for.
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from rota.sched.base import storable
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.client import plans
@@ -95,7 +97,7 @@ def _difference(name: str, row: Row | None, job: NewJob) -> Applied | None:
     if row is None:
         return Applied(name, "added", {}, {"handler": job.handler, **new.to_json()})
     old = _definition(row)
-    if old == new:
+    if old == replace(new, args=requests.args_text(storable.loads(new.args))):  # no store keeps the sign of -0.0
         return None
     before, after = differences(old, new)
     for field in ("handler", "tenant"):

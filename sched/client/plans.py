@@ -93,7 +93,7 @@ def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | Non
             )
         else:
             refs += yield connection, all_or_none(store.submit(batch, own_transaction=False))
-    return refs
+    return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
 
 
 def all_or_none(txn: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:

@@ -9,8 +9,9 @@ import math
 import time
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import duration_text, seconds
-from rota.sched.base.errors import NotMigrated, RotaError, RunFailed, TimedOut, Unreachable, UsageError
+from rota.sched.base.errors import NotMigrated, ResultLost, RotaError, RunFailed, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, short, split_run
 from rota.sched.client.plans import explaining
 from rota.sched.model.job import JobRef
@@ -19,22 +20,32 @@ from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
+    from rota.sched.handlers.app import Handler
+    from rota.sched.model.job import ResultType
     from rota.sched.model.policy import Duration
     from rota.sched.store.protocol import Store
     from rota.sched.store.views import JobView, Row
 
 FIRST, LONGEST = 0.05, 1.0
 """The first and the longest pause between two looks, in seconds. Each pause is twice as long as the one before."""
+_NEVER_CAME = (
+    "the result was not stored: its worker did not deliver it after the commit of ctx.transaction(). "
+    "Call ctx.result(...) inside that block"
+)
 
 
-def waiting(store: Store, target: str | JobRef | RunKey, timeout: Duration | None) -> Plan[Any]:
+def waiting(
+    store: Store, target: str | JobRef | RunKey, timeout: Duration | None, handler: Handler[..., Any] | None = None
+) -> Plan[Any]:
     """Returns the result of a run once it has ended. Raises as `Client.wait`."""
     name = target.id if isinstance(target, JobRef) else str(target) if isinstance(target, RunKey) else target
     job, tick = split_run(name)
+    if handler is not None and not hasattr(handler, "returns"):
+        raise UsageError(f"handler is {quoted(handler)}: give the function below @app.handler, or leave it out")
     end = math.inf if timeout is None else time.monotonic() + seconds(timeout, "timeout")
     which, pause = None, FIRST
     while True:
-        outage = None
+        outage, ended = None, []
         try:
             which = which or _run_of((yield store.show(job, tick, past=2)), tick)
             ended = yield _ended(store, which)
@@ -43,11 +54,11 @@ def waiting(store: Store, target: str | JobRef | RunKey, timeout: Duration | Non
         except Unreachable as error:
             outage = error
         else:
-            if ended:
-                return _result(ended[0])
+            if ended and ended[0].get("late_result") != "pending":
+                return _typed(ended[0], target.returns if isinstance(target, JobRef) else None, handler)
         left = end - time.monotonic()
         if left <= 0:
-            raise outage or (yield from _late(store, name, timeout))
+            raise outage or (yield from _late(store, name, timeout, succeeded=bool(ended)))
         yield min(pause, left)
         pause = min(2 * pause, LONGEST)
 
@@ -69,22 +80,40 @@ def _ended(store: Store, which: Filter) -> Steps[list[Row]]:
     return dead.rows or (yield from store.find("history", which).steps()).rows
 
 
+def _typed(row: Row, submitted: ResultType | None, handler: Handler[..., Any] | None) -> Any:
+    """The result of a run, with the type that `handler` returns, or else the handler of the submit."""
+    returns, name = handler.returns if handler else submitted, row["handler"].rpartition(".")[2]
+    if returns is not None and returns.handler == name:
+        return returns.load(_result(row))
+    if handler is not None:
+        raise UsageError(f"job {row['job_id']} has the handler {name}, not {handler.name}: give that one, or none")
+    return _result(row)  # a submit with on_conflict="keep" can return the job of another handler
+
+
 def _result(row: Row) -> Any:
     outcome = row.get("outcome", "dead")
-    if outcome == "succeeded":
-        return row["result"]
     run = str(RunKey(row["job_id"], row["scheduled_for"]))
+    if outcome == "succeeded":
+        reason = row["reason"] or (row.get("late_result") and _NEVER_CAME)
+        if not reason:
+            return row["result"]
+        lost = ResultLost(f"run {run} has succeeded, but {reason}")
+        lost.run, lost.reason = run, reason
+        raise lost
     remedy = f"; `rota redrive {run}` runs it again" if outcome == "dead" else ""
     error = RunFailed(f"run {run} did not succeed, its outcome is {outcome}: {row['reason']}{remedy}")
     error.run, error.outcome, error.reason = run, outcome, row["reason"]
     raise error
 
 
-def _late(store: Store, name: str, timeout: Duration | None) -> Plan[TimedOut]:
-    """The error for a run that has not ended in time. It says what the run waits for, if the store still answers."""
+def _late(store: Store, name: str, timeout: Duration | None, *, succeeded: bool) -> Plan[TimedOut]:
+    """The error for a run that has no result in time. It says what the run waits for, if the store still answers."""
+    waited = duration_text(seconds(timeout or 0, "timeout"))
+    if succeeded:
+        return TimedOut(f"{name} has committed its transaction, but its handler has not returned after {waited}")
     try:
         (reason, *_) = yield from explaining(store, name)
         why = f"{reason.text} `rota explain {name}` says more"
     except RotaError as error:
         why = str(error)
-    return TimedOut(f"{name} has not ended after {duration_text(seconds(timeout or 0, 'timeout'))}: {why}")
+    return TimedOut(f"{name} has not ended after {waited}: {why}")

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.base.errors import NotFound as NotFound
     from rota.sched.base.errors import NotMigrated as NotMigrated
     from rota.sched.base.errors import Refused as Refused
+    from rota.sched.base.errors import ResultLost as ResultLost
     from rota.sched.base.errors import RotaError as RotaError
     from rota.sched.base.errors import RunFailed as RunFailed
     from rota.sched.base.errors import Superseded as Superseded
@@ -55,7 +56,7 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import every as every
 
 _HOMES = {
-    "base.errors": "Conflict NotFound NotMigrated Refused RotaError RunFailed Superseded TimedOut Unreachable UsageError",
+    "base.errors": "Conflict NotFound NotMigrated Refused ResultLost RotaError RunFailed Superseded TimedOut Unreachable UsageError",
     "base.version": "__version__",
     "client.client": "AsyncClient Client",
     "handlers.app": "App Cancel NoRetry RetryAfter Snooze",

@@ -35,6 +35,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import rfc3339, seconds, utc
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import RunKey
+from rota.sched.base.storable import loads
 from rota.sched.broker.work import Work
 from rota.sched.client.client import Client
 from rota.sched.handlers.app import App
@@ -277,7 +278,5 @@ class Sandbox:
         return end if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 
     def _ran(self, begun: Begun, at: datetime, outcome: str, end: End, error: BaseException | None) -> Ran:
-        tick, result = datetime.fromisoformat(begun.key.scheduled_for), end.result and json.loads(end.result)
-        return Ran(
-            begun.handler, json.loads(begun.args), begun.key.job_id, tick, begun.attempt, at, outcome, result, error
-        )
+        tick, result = datetime.fromisoformat(begun.key.scheduled_for), end.result and loads(end.result)
+        return Ran(begun.handler, loads(begun.args), begun.key.job_id, tick, begun.attempt, at, outcome, result, error)

@@ -31,7 +31,9 @@ from rota.sched.base.explain import linked
 from rota.sched.base.ids import check_name
 from rota.sched.handlers.callables import called, declared, name_of
 from rota.sched.handlers.hooks import Hook
+from rota.sched.handlers.returns import Returns
 from rota.sched.handlers.signature import (
+    PlainArguments,
     args_schema,
     bind,
     check_args,
@@ -164,6 +166,8 @@ class Handler(Generic[P, R]):
         self.schema = args_schema(function, self._signature, self._conversion)
         self._surely_valid = quick_check(self.schema)
         self._accepted = linked(self.schema)
+        self._plain = PlainArguments(function, self._signature, name, self._conversion)
+        self.returns = Returns(function, self.name)
         if limit is not None:
             _check_limit(limit, name, self._signature)
 
@@ -183,26 +187,26 @@ class Handler(Generic[P, R]):
         """Returns a call of this handler, ready to be submitted: `client.submit(send_invoice.call(invoice_id=7))`.
 
         Takes the arguments of the function, without the context. Raises UsageError if they do not match the function's signature,
-        or if JSON cannot express them.
+        or would not reach it unchanged.
         """
         if not args and self._conversion is None and self._surely_valid(kwargs):
-            return Call(self.name, kwargs, self.queue)
+            return Call(self.name, kwargs, self.queue).typed(self.returns)
         given = bind(self._signature, self.name, args, kwargs)
         values = given if self._conversion is None else self._conversion.dump(given)
         check_plain(self.function, self._signature, self.name, values)
         check_args(self._accepted, values, self.name)
         if self._conversion is not None:
             self._conversion.check(given, values)
-        return Call(self.name, values, self.queue)
+        return Call(self.name, self._plain.dump(values), self.queue).typed(self.returns)
 
     def invoke(self, ctx: Context, args: dict[str, Any]) -> Any:
         """Calls the function with the arguments of a job, and with the context if its first parameter is one.
 
         Raises NoRetry if an argument is missing or does not fit its annotation, because the handler has changed since the submit.
         """
-        if self._conversion is not None:
+        if self._conversion is not None or not self._surely_valid(args):
             try:
-                args = self._conversion.load(args)
+                args = self._plain.load(args if self._conversion is None else self._conversion.load(args))
             except UsageError as error:
                 raise NoRetry(f"the job does not fit its handler: {error}") from None
         try:

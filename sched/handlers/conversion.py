@@ -1,4 +1,4 @@
-"""Converts arguments between JSON and the types of a handler's annotations, with pydantic.
+"""Converts arguments and results between JSON and the types of a handler's annotations, with pydantic.
 
 JSON travels and is stored. Rota imports this module only for handlers that need it, because pydantic makes their start 50 ms longer.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from datetime import datetime
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from pydantic import TypeAdapter, ValidationError
@@ -18,13 +18,81 @@ from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import as_json, fault, linked
+from rota.sched.base.storable import loads
+from rota.sched.handlers.sameness import TIMES, has_fields, loses_keys, same
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Callable, Collection, Iterator
 
     from pydantic.json_schema import JsonSchemaValue
 
 _NO_JSON = "which JSON cannot express: pass an id, and load the object in the handler"
+
+
+class Converter:
+    """Converts the values of one annotation. Raises UsageError if JSON cannot express it.
+
+    schema: their JSON Schema.
+    definitions: the schemas to which it refers, for `$defs`. Their names begin with `name`, because two arguments can have
+        different classes of the same name.
+
+    The `path` of each method is the name of the value in messages.
+    """
+
+    def __init__(self, hint: Any, name: str) -> None:
+        try:
+            self._adapter: TypeAdapter[Any] = TypeAdapter(hint)
+            schema = self._adapter.json_schema(schema_generator=_Schema, ref_template=f"#/$defs/{name}.{{model}}")
+        except (UsageError, PydanticUserError, PydanticUndefinedAnnotation) as error:
+            raise UsageError(f"{_name(hint)}, {_why(error)}") from error
+        self.definitions = {f"{name}.{key}": _bare(each) for key, each in schema.pop("$defs", {}).items()}
+        self.schema = _bare(schema)
+        self._accepted = linked({"$defs": self.definitions, **self.schema})
+
+    @staticmethod
+    def dump(value: Any, path: str) -> Any:
+        """Returns a value as JSON that shares nothing with it. Raises UsageError if JSON cannot express it."""
+        return json.loads(json.dumps(as_json(value, path)))
+
+    def load(self, value: Any, path: str) -> Any:
+        """Returns JSON as the annotated type. Raises UsageError if the annotation does not accept it."""
+        found = fault(self._accepted, value)
+        if found is not None:
+            raise UsageError(found.text(path))
+        try:
+            # As Python objects, a union of date and datetime would take the text of a datetime for a date.
+            return self._adapter.validate_json(json.dumps(value))
+        except ValidationError as error:
+            first = error.errors(include_url=False, include_context=False)[0]
+            place = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in first["loc"])
+            raise UsageError(f"{path}{place} is {quoted(first['input'])}: {first['msg']}") from None
+
+    def check(self, given: Any, dumped: Any, path: str, reader: str = "the handler") -> None:
+        """Raises UsageError if `reader` could not load `dumped`, or would load another value than the given one.
+
+        For example, a SecretStr becomes asterisks, and the members of a union can have the same JSON.
+        """
+        loaded = self.load(loads(json.dumps(dumped)), path)
+        if not (same(given, loaded) or self._spells(given, dumped, loaded)):
+            raise UsageError(
+                f"{path} is {quoted(given)}, but would reach {reader} as {quoted(loaded)}: {_remedy(given, loaded)}"
+            )
+
+    def _spells(self, given: Any, dumped: Any, loaded: Any) -> bool:
+        """Whether the given value only stands for the loaded one, such as the text of a UUID for the annotation UUID.
+
+        Pydantic leaves a value alone that already has one of the annotated types, so such a value stands only for itself.
+        """
+        try:
+            if loses_keys(given, loaded) or not (given == dumped or _equal(self._flat(given), self._flat(loaded))):
+                return False
+            return same(self._adapter.validate_python(given), loaded)
+        except ValueError:
+            return bool(given == dumped)  # a strict model takes the text of a UUID only from JSON
+
+    def _flat(self, value: Any) -> Any:
+        """Returns a value with its objects as dictionaries."""
+        return self._adapter.dump_python(value, warnings=False, serialize_as_any=True)
 
 
 class Conversion:
@@ -32,85 +100,84 @@ class Conversion:
 
     hints: the annotations of these arguments, by name.
     optional: the arguments that have a default. If JSON cannot express the annotation of one, it is not converted.
+    parameter: returns the name of the parameter that takes an argument. They differ for `**more`.
     schemas: their JSON Schemas, by name.
     definitions: the schemas to which these refer, for `$defs`.
     """
 
-    def __init__(self, hints: Mapping[str, Any], handler: str, optional: Collection[str] = ()) -> None:
+    def __init__(
+        self, hints: Mapping[str, Any], handler: str, optional: Collection[str], parameter: Callable[[str], str]
+    ) -> None:
         self._handler = handler
-        self._adapters: dict[str, TypeAdapter[Any]] = {}
-        self.schemas: dict[str, dict[str, Any]] = {}
+        self._parameter = parameter
+        self._converters: dict[str, Converter] = {}
+        self.schemas: dict[str, dict[str, Any]] = {name: {} for name in hints}
         self.definitions: dict[str, Any] = {}
         for name, hint in hints.items():
             try:
-                self._adapters[name] = adapter = TypeAdapter(hint)
-                # Each argument has its own definitions, because two of them can have different classes of the same name.
-                schema = adapter.json_schema(schema_generator=_Schema, ref_template=f"#/$defs/{name}.{{model}}")
-            except (UsageError, PydanticUserError, PydanticUndefinedAnnotation) as error:
+                self._converters[name] = converter = Converter(hint, name)
+            except UsageError as error:
                 where = f"handler {handler}: parameter {name!r}"
-                fault_text = f"is annotated with {_name(hint)}, {_why(error)}"
                 if name not in optional:
-                    raise UsageError(f"{where} {fault_text}") from error
-                deprecation.warn(where, f"it {fault_text}")
-                self._adapters.pop(name, None)
-                schema = {}
-            for key, definition in schema.pop("$defs", {}).items():
-                self.definitions[f"{name}.{key}"] = _bare(definition)
-            self.schemas[name] = _bare(schema)
-        self._accepted = {name: linked({"$defs": self.definitions, **schema}) for name, schema in self.schemas.items()}
+                    raise UsageError(f"{where} is annotated with {error}") from error.__cause__
+                deprecation.warn(where, f"it is annotated with {error}")
+            else:
+                self.schemas[name] = converter.schema
+                self.definitions |= converter.definitions
 
     def dump(self, args: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the arguments as JSON. Raises UsageError for a value that JSON cannot express."""
-        return {
-            name: as_json(value, f"argument {self._handler}.{name}") if name in self._adapters else value
-            for name, value in args.items()
-        }
+        return {**args, **{name: each.dump(args[name], path) for name, each, path in self._converted(args)}}
 
     def load(self, args: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the arguments as the handler receives them. Raises UsageError for a value that its annotation does not accept."""
-        return {name: self._load(name, value) if name in self._adapters else value for name, value in args.items()}
+        return {**args, **{name: each.load(args[name], path) for name, each, path in self._converted(args)}}
 
     def check(self, given: Mapping[str, Any], dumped: Mapping[str, Any]) -> None:
-        """Raises UsageError if the worker could not load an argument, or would load another value than the given one.
+        """Raises UsageError if the worker could not load an argument, or would load another value than the given one."""
+        for name, each, path in self._converted(given):
+            each.check(given[name], dumped[name], path)
 
-        For example, a SecretStr becomes asterisks, and JSON has no time zones with seconds.
-        """
-        for name in self._adapters.keys() & given.keys():
-            value, loaded = given[name], self._load(name, dumped[name])
-            if value != dumped[name] and not _same(self._flat(name, value), self._flat(name, loaded)):
-                raise UsageError(
-                    f"argument {self._handler}.{name} is {quoted(value)}, but would reach the handler as "
-                    f"{quoted(loaded)}: pass an id or text instead"
-                )
+    def __contains__(self, parameter: str) -> bool:
+        return parameter in self._converters
 
-    def _load(self, name: str, value: Any) -> Any:
-        found = fault(self._accepted[name], value)
-        if found is not None:
-            raise UsageError(f"argument {found.text(f'{self._handler}.{name}')}")
-        try:
-            # As Python objects, a union of date and datetime would take the text of a datetime for a date.
-            return self._adapters[name].validate_json(json.dumps(value))
-        except ValidationError as error:
-            first = error.errors(include_url=False, include_context=False)[0]
-            place = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in first["loc"])
-            raise UsageError(
-                f"argument {self._handler}.{name}{place} is {quoted(first['input'])}: {first['msg']}"
-            ) from None
-
-    def _flat(self, name: str, value: Any) -> Any:
-        """Returns a value with objects as dictionaries, so that `_same` finds the dates in them."""
-        return self._adapters[name].dump_python(value, warnings=False, serialize_as_any=True)
+    def _converted(self, args: Mapping[str, Any]) -> Iterator[tuple[str, Converter, str]]:
+        for name in args:
+            if converter := self._converters.get(self._parameter(name)):
+                yield name, converter, f"argument {self._handler}.{name}"
 
 
-def _same(one: Any, other: Any) -> bool:
-    if isinstance(one, datetime) and isinstance(other, datetime):
-        return not one - other  # == is always false for a local time that occurs twice
+def by_class(value: Any, path: str) -> Any:
+    """Returns the JSON of an object that has no annotation. Raises UsageError if the object's own class could not restore it."""
+    try:
+        converter = _of_class(next((kind for kind in TIMES if isinstance(value, kind)), type(value)))
+    except UsageError as error:
+        raise UsageError(f"{path} is {quoted(value)}, of class {error}") from None
+    dumped = converter.dump(value, path)
+    converter.check(value, dumped, path, "its reader")
+    return dumped
+
+
+@lru_cache(maxsize=256)
+def _of_class(kind: type) -> Converter:
+    return Converter(kind, "value")
+
+
+def _equal(one: Any, other: Any) -> bool:
+    """Whether two values are equal, if tuples count as lists."""
     if isinstance(one, Mapping) and isinstance(other, Mapping):
-        return one.keys() == other.keys() and all(_same(value, other[key]) for key, value in one.items())
+        return one.keys() == other.keys() and all(_equal(value, other[key]) for key, value in one.items())
     if isinstance(one, list | tuple) and isinstance(other, list | tuple):
-        return len(one) == len(other) and all(map(_same, one, other))
-    # A time with a zone but no date arrives without the zone, and is still equal.
-    return bool(one == other) and (getattr(one, "tzinfo", None) is None) == (getattr(other, "tzinfo", None) is None)
+        return len(one) == len(other) and all(map(_equal, one, other))
+    return same(one, other) or bool(one == other)
+
+
+def _remedy(given: Any, loaded: Any) -> str:
+    if type(given) is not type(loaded) and has_fields(loaded):
+        return "name its class in the annotation, and give each class of a union a Literal field that tells them apart"
+    if type(given) is not type(loaded):
+        return "annotate a type whose JSON no other member of the union has, or convert the value"
+    return "JSON does not keep all of its classes or content, so pass an id or text instead"
 
 
 def _name(hint: Any) -> str:

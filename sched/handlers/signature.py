@@ -1,6 +1,6 @@
 """Reads a handler's signature: binds arguments to names, and derives their JSON Schema. Pure.
 
-Most arguments are plain JSON. `rota.sched.handlers.conversion` converts the others.
+Most arguments are plain JSON (`rota.sched.handlers.plain`). `rota.sched.handlers.conversion` converts the others.
 """
 
 from __future__ import annotations
@@ -9,11 +9,13 @@ import inspect
 import types
 import typing
 from collections import abc
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Union
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import as_json, check_json, fault, is_simple, linked
+from rota.sched.handlers import plain
 from rota.sched.handlers.callables import declared
 from rota.sched.handlers.context import Context
 
@@ -91,6 +93,28 @@ def _hint(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
         return _Unknown
 
 
+def return_hint(function: Callable[..., Any]) -> Any:
+    """The return annotation as an object, as `_hint` resolves it."""
+    annotation = inspect.signature(function).return_annotation
+    return _hint(function, inspect.Parameter("result", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
+
+
+def _argument_hints(function: Callable[..., Any], signature: inspect.Signature) -> dict[str, Any]:
+    """The annotation of each parameter's values. `**more: Unpack[...]` and `**more: P.kwargs` have none."""
+    hints = {p.name: _hint(function, p) for p in signature.parameters.values()}
+    return {
+        name: Any if isinstance(hint, typing.ParamSpecKwargs) or "Unpack" in str(typing.get_origin(hint)) else hint
+        for name, hint in hints.items()
+    }
+
+
+def _taker(signature: inspect.Signature, argument: str) -> str:
+    """The name of the parameter that takes an argument. Empty if there is none."""
+    if argument in signature.parameters:
+        return argument
+    return next((p.name for p in signature.parameters.values() if p.kind is p.VAR_KEYWORD), "")
+
+
 def bind(signature: inspect.Signature, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
     """Returns a call's arguments by name. The handler fills in defaults."""
     try:
@@ -146,53 +170,70 @@ def check_plain(
 def conversion(function: Callable[..., Any], signature: inspect.Signature, name: str) -> Conversion | None:
     """Returns the conversion of the arguments whose annotations are not plain JSON. None if there are none.
 
-    Extra arguments (`**more`) are always plain JSON. Raises UsageError for an annotation that JSON cannot express, unless
-    the parameter has a default.
+    Raises UsageError for an annotation that JSON cannot express, unless a call can leave the parameter out.
     """
-    hints = {p.name: _hint(function, p) for p in signature.parameters.values() if p.kind is not p.VAR_KEYWORD}
-    hints = {name: hint for name, hint in hints.items() if _of(hint) is None}
+    hints = {key: hint for key, hint in _argument_hints(function, signature).items() if plain_schema(hint) is None}
     if not hints:
         return None
     from rota.sched.handlers.conversion import Conversion  # noqa: PLC0415 - imports pydantic, which takes 50 ms
 
-    return Conversion(hints, name, [p.name for p in signature.parameters.values() if p.default is not p.empty])
+    optional = [p.name for p in signature.parameters.values() if p.default is not p.empty or p.kind is p.VAR_KEYWORD]
+    return Conversion(hints, name, optional, partial(_taker, signature))
+
+
+class PlainArguments:
+    """The arguments of one handler that `converted` does not convert."""
+
+    def __init__(
+        self, function: Callable[..., Any], signature: inspect.Signature, name: str, converted: Conversion | None
+    ) -> None:
+        self._signature = signature
+        self._name = name
+        hints = _argument_hints(function, signature).items()
+        self._schemas = {key: plain_schema(hint) or {} for key, hint in hints if key not in (converted or ())}
+
+    def dump(self, args: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns a copy of valid JSON arguments. Raises UsageError for one that would reach the handler changed."""
+        return {name: self._apply(plain.dump, name, value) for name, value in args.items()}
+
+    def load(self, args: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns stored arguments with the annotated types. Raises UsageError for one that does not fit."""
+        return {name: self._apply(plain.load, name, value) for name, value in args.items()}
+
+    def _apply(self, convert: Callable[[Mapping[str, Any], Any, str], Any], name: str, value: Any) -> Any:
+        taker = _taker(self._signature, name)
+        if taker not in self._schemas or (value is None and self._signature.parameters[taker].default is None):
+            return value  # `note: str = None` takes None
+        return convert(self._schemas[taker], value, f"argument {self._name}.{name}")
 
 
 def args_schema(
     function: Callable[..., Any], signature: inspect.Signature, converted: Conversion | None
 ) -> dict[str, Any]:
     """The JSON Schema of a handler's arguments, from its annotations. An argument without one accepts any value."""
-    properties: dict[str, Any] = {}
-    required: list[str] = []
-    extra = False
-    for p in signature.parameters.values():
-        if p.kind is p.VAR_KEYWORD:
-            extra = True
-            continue
-        properties[p.name] = _of(_hint(function, p))
-        if p.default is p.empty:
-            required.append(p.name)
+    properties = {name: plain_schema(hint) for name, hint in _argument_hints(function, signature).items()}
+    properties |= converted.schemas if converted else {}
+    more = _taker(signature, "")
+    extra = (properties.pop(more) or True) if more else False
+    required = [name for name in properties if signature.parameters[name].default is inspect.Parameter.empty]
     schema = {"type": "object", "properties": properties, "required": required, "additionalProperties": extra}
-    if converted is not None:
-        properties |= converted.schemas
-        schema |= {"$defs": converted.definitions} if converted.definitions else {}
-    return schema
+    return schema | {"$defs": converted.definitions} if converted and converted.definitions else schema
 
 
-def _of(hint: Any) -> dict[str, Any] | None:
+def plain_schema(hint: Any) -> dict[str, Any] | None:
     """The schema of an annotation. {} accepts anything. None if the annotation is not plain JSON."""
     origin, inner = typing.get_origin(hint), typing.get_args(hint)
-    plain = origin if origin and not inner else hint  # for example, typing.List is a list
-    if isinstance(plain, type) and plain in _SIMPLE:
-        return dict(_SIMPLE[plain])
+    bare = origin if origin and not inner else hint  # for example, typing.List is a list
+    if isinstance(bare, type) and bare in _SIMPLE:
+        return dict(_SIMPLE[bare])
     if origin in {Union, types.UnionType}:
-        options = [_of(each) for each in inner]
+        options = [plain_schema(each) for each in inner]
         return None if None in options else {} if {} in options else {"anyOf": options}
     if origin is Literal and all(type(each) in {str, int, bool, type(None)} for each in inner):
         return {"enum": list(inner)}
-    if origin in _LISTS and (items := _of(inner[0])) is not None:
+    if origin in _LISTS and (items := plain_schema(inner[0])) is not None:
         return {"type": "array", "items": items}
-    if origin in _OBJECTS and inner[0] is str and (members := _of(inner[1])) is not None:
+    if origin in _OBJECTS and inner[0] is str and (members := plain_schema(inner[1])) is not None:
         return {"type": "object", "additionalProperties": members}
     return None
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Protocol, Self
 
 from rota.sched.base.errors import Conflict
 from rota.sched.model.policy import NO_POLICY, Policy
@@ -25,8 +25,30 @@ replace: cancels the job if it has not started, and stores the new one.
 """
 
 
+class ResultType(Protocol):
+    """Turns the stored results of a handler into the type of its return annotation."""
+
+    handler: str
+
+    def load(self, stored: Any) -> Any: ...
+
+
+class _Typed:
+    """Remembers the type of a handler's results. That is no field, so `==`, `asdict` and `pickle` leave it out."""
+
+    __slots__ = ("_returns",)
+
+    def typed(self, returns: ResultType | None) -> Self:
+        object.__setattr__(self, "_returns", returns)
+        return self
+
+    @property
+    def returns(self) -> ResultType | None:
+        return getattr(self, "_returns", None)
+
+
 @dataclass(frozen=True, slots=True)
-class Call:
+class Call(_Typed):
     """A handler and its arguments, ready to be submitted. If `queue` is None, the job goes to the handler's own queue."""
 
     handler: str
@@ -43,6 +65,7 @@ class NewJob(NamedTuple):
     name: makes the submit idempotent for the lifetime of the job.
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and
         handlers.
+    returns: the type of the job's results, for the reference that the submit returns. It is not stored.
     """
 
     id: str
@@ -58,6 +81,7 @@ class NewJob(NamedTuple):
     policy: Policy = NO_POLICY
     submitter: str | None = None
     on_conflict: OnConflict = "refuse"
+    returns: ResultType | None = None
 
     @property
     def plain(self) -> bool:
@@ -66,7 +90,7 @@ class NewJob(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class JobRef:
+class JobRef(_Typed):
     """A reference to a stored job, as `Client.submit` returns it.
 
     id: the job's id.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import RunKey
-from rota.sched.model.run import Begun, Death, Dispatch, End, Standing
+from rota.sched.model.run import NO_RESULT, Begun, Death, Dispatch, End, Standing
 from rota.sched.model.states import STATES, lose
 
 if TYPE_CHECKING:
@@ -201,7 +201,8 @@ class Run(NamedTuple):
             return self
         known = '"after_commit": true' in (self.errors or "")
         errors = self.errors if known else with_error(self.errors, end.error, now)
-        return self._replace(reason=self.reason or end.reason, result=self.result or end.result, errors=errors)
+        result = next((each for each in (self.result, end.result) if each not in {None, NO_RESULT}), None)
+        return self._replace(reason=self.reason or end.reason, result=result, errors=errors)
 
     def ended(self, outcome: str, reason: str | None, now: str) -> Run:
         """The run ends, or is dead."""

@@ -166,9 +166,8 @@ def new_job(
     request = request_hash(call.handler, args, queue, tenant, when, own) if key or name else ""
     if isinstance(when, Once) and (trace := current()):  # the runs of a schedule begin traces of their own
         own = replace(own, trace=trace)
-    return NewJob(
-        new_job_id(), queue, call.handler, args, when, request, tenant, name, key, scope, own, submitter, on_conflict
-    )
+    identity = (request, tenant, name, key, scope)
+    return NewJob(new_job_id(), queue, call.handler, args, when, *identity, own, submitter, on_conflict, call.returns)
 
 
 def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
@@ -187,9 +186,11 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
         same = (call.handler, call.queue, id(when), current()) if isinstance(call, Call) and not options else None
         try:
             if same is not None and same == last:
-                like = jobs[-1]
+                like, args = jobs[-1], args_text(call.args)
                 jobs.append(
-                    NewJob(new_job_id(), like.queue, like.handler, args_text(call.args), when, "", policy=like.policy)
+                    NewJob(
+                        new_job_id(), like.queue, like.handler, args, when, "", policy=like.policy, returns=call.returns
+                    )
                 )
             else:
                 jobs.append(new_job(call, when, **options))

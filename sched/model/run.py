@@ -80,6 +80,9 @@ class Begins(NamedTuple):
     deaths: Sequence[Death] = ()
 
 
+NO_RESULT = "null"
+"""The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
+
 EndKind = Literal["succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed"]
 
 
@@ -93,6 +96,7 @@ class End(NamedTuple):
     checkpoint: the attempt continues. `result` is for later attempts.
     progress: the attempt continues. `result` is for people.
     completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
+        It replaces NO_RESULT. If its own `result` is NO_RESULT, the handler has returned None.
 
     With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
 

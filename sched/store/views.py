@@ -47,9 +47,13 @@ COLUMNS: dict[RowKind, str] = {
     " cancel_reason errors lineage redrives catchup missed limits",
     "dead": f"{_PAST} died_at",
     "cause": "queue handler cause reason runs first_at last_at",
-    "history": f"{_PAST} outcome ended_at result",
+    "history": f"{_PAST} outcome ended_at result late_result",
 }
-"""The keys of the rows of each kind, in order. `overdue` has the fields of an `Expected`, or is None."""
+"""The keys of the rows of each kind, in order. `overdue` has the fields of an `Expected`, or is None.
+
+`late_result` is None, unless a handler's transaction has completed the run and the handler's result has not followed. It is then
+`pending` while the worker can still store the result, and `lost` afterwards.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum, StrEnum
-from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
+from functools import cached_property
+from operator import or_
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -16,7 +19,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
-from pydantic import BaseModel, Field, SecretStr, field_validator
+from pydantic import BaseModel, Field, PlainSerializer, SecretStr, field_validator
+from pydantic_core import to_jsonable_python
+from rota import Client
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.app import App, Handler, NoRetry
 from rota.sched.handlers.signature import check_args
@@ -214,6 +219,129 @@ def test_a_value_that_would_not_arrive_is_refused_with_the_remedy(annotation, va
 
 def test_the_text_of_a_value_is_accepted_as_on_the_command_line():
     assert arrived(handler_of(UUID), str(ID)) == ID
+
+
+@dataclass
+class Charge:
+    order: int
+
+
+@dataclass
+class Refund:
+    order: int
+
+
+@dataclass
+class UrgentCharge(Charge):
+    pass
+
+
+@dataclass
+class Counted:
+    seen: int = field(init=False, default=0, compare=False)
+
+
+class Login(BaseModel):
+    token: str = Field(default="", exclude=True)
+    _session: str = ""
+
+
+class Envelope(BaseModel):
+    body: Any
+
+
+class Rounded(BaseModel):
+    price: Annotated[float, PlainSerializer(round)]
+
+
+def changed(value, **attributes):
+    for name, each in attributes.items():
+        setattr(value, name, each)
+    return value
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Charge | Refund, Refund(7)),
+        (list[Charge | Refund], [Charge(1), Refund(2)]),
+        (Charge, Refund(7)),
+        (Charge, UrgentCharge(7)),
+        (Charge, changed(Charge(7), note="by phone")),
+        (Counted, changed(Counted(), seen=3)),
+        (Login, Login(token="abc")),
+        (Login, changed(Login(), _session="abc")),
+        (Envelope, Envelope(body=(1, 2))),
+        (Envelope, Envelope(body=Size.SMALL)),
+        (Envelope, Envelope(body=Charge(7))),
+        (Rounded, Rounded(price=1.5)),
+        (Address, {"city": "Paris", "since": "2026-02-28", "street": "unknown to the class"}),
+        (list[int] | tuple[int, ...], (1, 2)),
+        (dict[int | str, int], {1: 1, "1": 2}),
+        (OrderedDict[str, int], OrderedDict(b=1, a=2)),
+        (list[UUID], {ID}),
+    ],
+)
+def test_a_value_that_would_arrive_as_another_class_or_with_other_content_is_refused(annotation, value):
+    with pytest.raises(UsageError, match=r"argument f\.a is .*, but would reach the handler as"):
+        handler_of(annotation).call(value)
+
+
+@pytest.mark.parametrize("value", [date(2026, 1, 1), ID, Decimal("1.10"), Size.SMALL, timedelta(0)])
+@pytest.mark.parametrize("order", [1, -1])
+def test_members_of_a_union_with_the_same_json_are_never_confused(value, order):
+    handler, outcomes = handler_of(or_(*(str, type(value))[::order])), []
+    for each in (value, to_jsonable_python(value)):
+        try:
+            outcomes.append(type(arrived(handler, each)) is type(each))
+        except UsageError:
+            outcomes.append("refused")
+    assert set(outcomes) == {True, "refused"}
+
+
+class Frozen(datetime):
+    """As freezegun has it."""
+
+
+class Strict(BaseModel, strict=True):
+    id: UUID
+
+    @cached_property
+    def hex(self):
+        return self.id.hex
+
+
+def test_a_value_that_stands_for_one_of_the_annotated_type_arrives_as_that():
+    cached = Strict(id=ID)
+    assert cached.hex
+    for annotation, value, expected in [
+        (Charge, {"order": 7}, Charge(7)),
+        (list[UUID], (ID,), [ID]),
+        (tuple[int, UUID], [1, ID], (1, ID)),
+        (datetime, Frozen(2026, 1, 1, tzinfo=UTC), datetime(2026, 1, 1, tzinfo=UTC)),
+        (Strict, {"id": str(ID)}, Strict(id=ID)),
+        (Strict, cached, Strict(id=ID)),
+    ]:
+        result = arrived(handler_of(annotation), value)
+        assert (result, type(result)) == (expected, type(expected))
+
+
+def test_extra_arguments_arrive_with_their_annotated_type():
+    def f(n: int, **more: UUID):
+        return more
+
+    handler = Handler(f, "billing")
+    assert handler.invoke(None, handler.call(1, customer=ID).args) == {"customer": ID}
+    with pytest.raises(UsageError, match=r"f\.customer is '7': give a UUID"):
+        check_args(handler.schema, {"n": 1, "customer": "7"}, "f")
+
+
+@pytest.mark.parametrize("value", [SecretStr("x"), [Login(token="abc")]])
+def test_new_arguments_that_would_lose_content_are_refused(value):
+    with Client.open("sqlite:///never-opened.db") as client:
+        for change in (client.update, lambda _, args: client.redrive(everything=True, args=args)):
+            with pytest.raises(UsageError, match=r"args\.a.* but would reach"):
+                change("nightly", args={"a": value})
 
 
 class Unfinished(BaseModel):

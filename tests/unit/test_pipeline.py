@@ -8,6 +8,7 @@ from rota import NoRetry, Retry
 from rota.sched.base.errors import Superseded, Unreachable, UsageError
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
+from rota.sched.handlers.app import Handler
 from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
 from rota.sched.model.run import Begins, Standing
@@ -300,7 +301,12 @@ async def test_a_handler_whose_commit_got_no_answer_has_succeeded_if_its_run_is_
     bench = Bench()
     bench.link.answers["settle"] = bench.stands(None)
     bench.attempt.committing = True
+    bench.attempt.handler = Handler(lambda: None, "tests", name="work")
     await bench.end("retry", seconds=5.0)
+    ((_, late),) = bench.pipeline._outbox  # without it, `wait` would wait for a result as long as the worker lives
+    assert late.kind == "completed"
+    assert "the answer to its commit was lost" in late.reason
+    bench.pipeline._acknowledge(bench.pipeline._outbox, {})
     figures = bench.stats.to_json()
     assert (figures["ended"], figures["superseded"]) == ({"succeeded": 1}, {})
     assert bench.consumer.settled == ["ack"]

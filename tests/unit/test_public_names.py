@@ -18,6 +18,7 @@ RELEASED = [
     "NotFound",
     "NotMigrated",
     "Refused",
+    "ResultLost",
     "Retry",
     "RetryAfter",
     "RotaError",

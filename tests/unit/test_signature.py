@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Dict, List, Literal, Optional, Union  # noqa: UP035 - users write these too
 
 import pytest
@@ -13,7 +16,7 @@ from jsonschema import Draft202012Validator
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import fault
 from rota.sched.handlers import context  # noqa: TC002 - annotations of handlers are read at run time
-from rota.sched.handlers.app import App, Handler
+from rota.sched.handlers.app import App, Handler, NoRetry
 from rota.sched.handlers.signature import check_args, parameters, wants_context
 
 if TYPE_CHECKING:
@@ -187,6 +190,81 @@ def test_extra_arguments_are_stored_at_the_same_level_as_named_ones():
 def test_arguments_from_outside_python_are_checked_against_the_schema(args, message):
     with pytest.raises(UsageError, match=message):
         check_args(send.schema, args, "send")
+
+
+def echo_of(annotation):
+    def echo(a):
+        return a
+
+    echo.__annotations__["a"] = annotation
+    return Handler(echo, "billing")
+
+
+@pytest.mark.parametrize(
+    ("annotation", "stored", "expected"),
+    [
+        (float, 3, 3.0),
+        (float, 10**308, 1e308),
+        (int, 3.0, 3),
+        (int | float, 3.0, 3.0),
+        (float | int, 3, 3),
+        (Literal[True, 1], 1.0, 1),
+        (list[float] | list[int], [1], [1]),
+        (dict[str, list[float | None]], {"a": [1, None]}, {"a": [1.0, None]}),
+    ],
+)
+def test_a_number_arrives_with_the_annotated_type(annotation, stored, expected):
+    assert repr(echo_of(annotation).invoke(None, {"a": stored})) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "stored"),
+    [
+        (int, "7"),
+        (int, True),
+        (int, 1.5),
+        (bool, 1),
+        (str, None),
+        (list[str], [1]),
+        (float, 10**400),
+        (Literal[1], True),
+    ],
+)
+def test_an_argument_of_another_type_from_sql_never_reaches_the_handler(annotation, stored):
+    with pytest.raises(NoRetry, match=r"the job does not fit its handler: argument echo\.a.* is .*: give"):
+        echo_of(annotation).invoke(None, {"a": stored})
+
+
+class Status(StrEnum):
+    PAID = "paid"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Any, Status.PAID),
+        (Any, Counter("ab")),
+        (dict, {"status": Status.PAID}),
+        (dict, {Status.PAID: 1}),
+        (list[Any] | None, [HTTPStatus.OK]),
+        (float, 2**53 + 1),
+    ],
+)
+def test_a_value_that_json_would_change_is_rejected(annotation, value):
+    with pytest.raises(UsageError, match=r"argument echo\.a.* but would reach the handler as"):
+        echo_of(annotation).call(value)
+
+
+def test_a_subclass_arrives_as_the_plain_type_that_its_annotation_asks_for():
+    call = echo_of(dict[str, list[str]] | None).call(defaultdict(list, {Status.PAID: [Status.PAID]}))
+    assert repr(call.args) == "{'a': {'paid': ['paid']}}"
+
+
+def test_a_call_keeps_the_values_that_it_was_given():
+    batch = [1]
+    call = echo_of(list[int]).call(batch)
+    batch.clear()
+    assert call.args == {"a": [1]}
 
 
 def test_a_schema_survives_the_store():

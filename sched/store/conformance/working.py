@@ -9,7 +9,7 @@ import pytest
 from rota.sched.base.errors import Superseded
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import Policy, Retry, policy
-from rota.sched.model.run import End
+from rota.sched.model.run import NO_RESULT, End
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
@@ -61,6 +61,22 @@ def test_a_finished_run_has_one_row_in_history(house: House) -> None:
         {"sum": 3},
     ]
     assert house.standing(begun.key).state is None
+
+
+@pytest.mark.parametrize(("text", "result"), [("1", 1), (NO_RESULT, None)])
+def test_a_late_result_is_pending_until_it_comes_or_its_worker_is_gone(house: House, text: str, result: object) -> None:
+    runs = [house.started() for _ in range(2)]
+    (_, _, _, first), (scheduler, worker, _, _) = runs
+
+    def shown() -> list[tuple[object, object]]:
+        rows = [house.shown(begun.key.job_id).history[0] for *_, begun in runs]
+        return [(row["result"], row["late_result"]) for row in rows]
+
+    house.run(house.store.settle([End(begun.key, begun.fence, "succeeded", result=NO_RESULT) for *_, begun in runs]))
+    assert shown() == [(None, "pending")] * 2
+    house.run(house.store.settle([End(first.key, first.fence, "completed", result=text)]))
+    house.lose(scheduler, worker)
+    assert shown() == [(result, None), (None, "lost")]
 
 
 def test_a_late_result_of_a_completed_run_is_added_once(house: House) -> None:

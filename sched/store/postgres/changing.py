@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
+from rota.sched.base.storable import for_jsonb
 from rota.sched.store.changing import Paused, StoredJob
 from rota.sched.store.postgres.access import may, rights_of
 from rota.sched.store.postgres.firing import ADVANCE, arrays, cancel_replaced
@@ -97,7 +98,7 @@ class ChangingStatements(SubmissionStatements):
     def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
         yield Query("insert into rota.queue (name) values (%s) on conflict do nothing", [columns["queue"]])
         as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
-        yield Query(REDEFINE, {"id": job_id, **columns, **as_json})
+        yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "args": for_jsonb(columns["args"])})
 
     @staticmethod
     def settle_ticks(job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import RunKey
+from rota.sched.base.storable import for_jsonb
 from rota.sched.store import dead
 from rota.sched.store.dead import DeadRow
 from rota.sched.store.postgres.access import AccessStatements, may, rights_of
@@ -105,7 +106,12 @@ class DeadStatements(AccessStatements):
     def redrive(self, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
         """Turns dead runs into runs that schedulers dispatch. Attempts and losses restart at 0. Errors are kept."""
         spacing = 1 / how.per_second if how.per_second else 0.0
-        values = {"by": how.by, "args": how.args, "spacing": spacing, "ready_from": which.ready_from}
+        values = {
+            "by": how.by,
+            "args": how.args and for_jsonb(how.args),
+            "spacing": spacing,
+            "ready_from": which.ready_from,
+        }
         return (yield from dead.redrive(self, which, how, partial(_write, REDRIVE, values)))
 
     @transaction(pinned=True)

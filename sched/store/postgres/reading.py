@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
+from rota.sched.model.run import NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.store.finding import find_job
 from rota.sched.store.limiting import limits_in_use
@@ -83,6 +84,10 @@ _EXPRESSIONS = {
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
     "limits": "limits::jsonb",
+    # A worker adds a result only to the history of today.
+    "late_result": f"""case when result = '{NO_RESULT}' then case
+      when (ended_at at time zone 'utc')::date = (clock_timestamp() at time zone 'utc')::date
+        and (select m.state from rota.member m where m.id = owner) = 'live' then 'pending' else 'lost' end end""",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
 }
 """SQL expressions for columns that need one. Columns whose names end with `_at` are times and are formatted, too."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
+from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import KEY_SECONDS, JobRef, NewJob, repetition
 from rota.sched.model.planning import first_due
@@ -54,7 +55,8 @@ _RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_d
 """The columns, with their types, for every job, for jobs with a key, and for schedules."""
 _WRITTEN: dict[str, Callable[[Any], object]] = {
     **dict.fromkeys(("id", "delay"), array),
-    **dict.fromkeys(("queue", "handler", "args", "scope", "request"), quoted),
+    **dict.fromkeys(("queue", "handler", "scope", "request"), quoted),
+    "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
 }
 """Faster ways to write arrays that contain no nulls."""
 

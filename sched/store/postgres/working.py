@@ -9,7 +9,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey
 from rota.sched.model.ledger import KEPT, pause_without_handler, unknown_to_worker
 from rota.sched.model.limits import JOB
-from rota.sched.model.run import Begins, Begun, Death, End, Standing
+from rota.sched.model.run import NO_RESULT, Begins, Begun, Death, End, Standing
 from rota.sched.store.postgres.days import TODAY_TABLE
 from rota.sched.store.postgres.text import (
     DEAD,
@@ -162,12 +162,13 @@ where {SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, n
 
 # This updates only today's table, because older days may have been exported already. Repeating it adds no second error.
 APPEND = f"""
-update TODAY h set reason = coalesce(h.reason, x.reason), result = coalesce(h.result, x.result),
+update TODAY h set reason = coalesce(h.reason, x.reason),
+  result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
   errors = {with_error("h.errors", "x.error")}
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
   %(errors)s::jsonb[]) x(id, tick, xfence, reason, result, error)
 where h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence and h.outcome = 'succeeded'
-  and (h.reason is null and x.reason is not null or h.result is null and x.result is not null
+  and (h.reason is null and x.reason is not null or h.result = '{NO_RESULT}' or h.result is null and x.result <> '{NO_RESULT}'
     or x.error is not null and not coalesce(h.errors @> '[{{"after_commit": true}}]', false))
 """
 

@@ -8,6 +8,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
@@ -15,6 +16,7 @@ from rota.sched.base.version import __version__
 from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.expect import Expected
 from rota.sched.model.ledger import seconds_between, shifted
+from rota.sched.model.run import NO_RESULT
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.checking import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.finding import find_job
@@ -28,23 +30,15 @@ from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
 PAGE = 500
 """The number of runs in one page of a day's history."""
-_JSON = {
-    "limits",
-    "args",
-    "policy",
-    "schedule",
-    "changes",
-    "errors",
-    "lineage",
-    "result",
-    "checkpoint",
-    "progress",
-    "stats",
+_JSON: dict[str, Callable[[str], Any]] = {
+    **dict.fromkeys(("limits", "policy", "schedule", "changes", "errors", "lineage", "progress", "stats"), json.loads),
+    **dict.fromkeys(("args", "result", "checkpoint"), storable.loads),
 }
+"""The columns that hold JSON text, each with the function that reads it."""
 _PAST = tuple(outcome for outcome in OUTCOMES if outcome != "dead")
 _STATES = {"run": STATES, "dead": ("dead",), "history": _PAST}
 
@@ -105,7 +99,8 @@ class Reading(Dead):
             words = (json.dumps(each, ensure_ascii=False)[1:-1] for each in pair)
             where += [c.args.contains(word, autoescape=True) for word in words]
         limit = which.limit if which.args is None and which.cause is None and sought is None else None
-        rows: list[Any] = yield Query(sa.select(table).where(*where).order_by(*order).limit(limit))
+        more = [_late_result(c)] if kind == "history" else []
+        rows: list[Any] = yield Query(sa.select(table, *more).where(*where).order_by(*order).limit(limit))
         rows = [row for row in rows if sought is None or mentions(sought, row.reason, row.errors)]
         late = {row.id: each._asdict() for row, each in (yield from self._overdue())} if jobs else {}
         shown = [_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows]
@@ -156,7 +151,9 @@ class Reading(Dead):
         where = [t.run.c.state.in_(_PAST), sa.func.substr(t.run.c.ended_at, 1, 10) == day]
         if after:
             where.append(sa.tuple_(*order) > tuple(after.split()))
-        rows: list[Any] = yield Query(sa.select(t.run).where(*where).order_by(*order).limit(PAGE))
+        rows: list[Any] = yield Query(
+            sa.select(t.run, _late_result(t.run.c)).where(*where).order_by(*order).limit(PAGE)
+        )
         last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
         return Page([_shown("history", row) for row in rows], last)
 
@@ -256,6 +253,12 @@ def _has(args: Row, wanted: Mapping[str, str]) -> bool:
     return wanted == {name: each if isinstance(each, str) else json.dumps(each) for name, each in values.items()}
 
 
+def _late_result(c: Any) -> sa.Label[Any]:
+    """The column `late_result` of ended runs with the columns `c`."""
+    worker = sa.select(t.member.c.state).where(t.member.c.id == c.owner).scalar_subquery()
+    return sa.case((c.result == NO_RESULT, sa.case((worker == "live", "pending"), else_="lost"))).label("late_result")
+
+
 def _mapping(row: Any) -> Row:
     """The columns of a row by name."""
     return dict(row._mapping)  # noqa: SLF001 - this is how SQLAlchemy documents it
@@ -273,6 +276,6 @@ def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapp
     }
     values = {name: stored[name] if name in stored else more[name] for name in COLUMNS[kind].split()}
     shown = {
-        name: json.loads(value) if name in _JSON and value is not None else value for name, value in values.items()
+        name: _JSON[name](value) if name in _JSON and value is not None else value for name, value in values.items()
     }
     return {**shown, "changes": shown["changes"] or []} if "changes" in shown else shown

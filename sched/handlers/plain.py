@@ -1,0 +1,108 @@
+"""Gives plain JSON values the types of their annotations, without pydantic. Pure.
+
+JSON has one kind of number, so 3 can arrive for a `float`, and 3.0 for an `int`. SQL and calls by name check no types at all. The
+schemas are those that `rota.sched.handlers.signature` derives from annotations, and `{}` accepts anything.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
+from rota.sched.base.explain import fault
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+_CLASSES: dict[str, Any] = {
+    "integer": int,
+    "number": float,
+    "string": str,
+    "boolean": bool,
+    "null": type(None),
+    "array": list,
+    "object": dict,
+}
+CLASSES = frozenset(_CLASSES.values())
+"""The classes of JSON values."""
+_MISFIT: Any = object()
+
+
+def load(schema: Mapping[str, Any], value: Any, path: str) -> Any:
+    """Returns a JSON value with the annotated types. Raises UsageError if it does not fit. `path` names it in the message."""
+    loaded = _fitted(schema, value, exact=False)
+    if loaded is _MISFIT:
+        found = fault(schema, value)
+        raise UsageError(found.text(path) if found else f"{path} is {quoted(value)}: give a number that fits a float")
+    return loaded
+
+
+def dump(schema: Mapping[str, Any], value: Any, path: str) -> Any:
+    """Returns a copy of a valid value, which later changes of the value do not affect. Raises UsageError if `load` would differ."""
+    if type(value) is _CLASSES.get(schema.get("type", "")) and not isinstance(value, list | dict):
+        return value
+    _check_classes(schema, value, path)
+    copy = json.loads(json.dumps(value))
+    if (loaded := load(schema, copy, path)) != copy:
+        raise UsageError(
+            f"{path} is {quoted(value)}, but would reach the handler as {quoted(loaded)}: annotate it as int, or pass a float"
+        )
+    return copy
+
+
+def _fitted(schema: Mapping[str, Any], value: Any, *, exact: bool) -> Any:
+    """The value with the types of a schema, or _MISFIT. With `exact`, no number changes its class."""
+    if "type" not in schema:
+        return _chosen(schema, value, exact=exact) if schema else value
+    kind = _CLASSES[schema["type"]]
+    if type(value) is not kind:
+        return _MISFIT if exact else _number(kind, value)
+    if inner := schema.get("items"):
+        items = [_fitted(inner, each, exact=exact) for each in value]
+        return _MISFIT if _MISFIT in items else items
+    if inner := schema.get("additionalProperties"):
+        members = {key: _fitted(inner, each, exact=exact) for key, each in value.items()}
+        return _MISFIT if _MISFIT in members.values() else members
+    return value
+
+
+def _chosen(schema: Mapping[str, Any], value: Any, *, exact: bool) -> Any:
+    """The value as a member of a Union or Literal. A member that takes it unchanged comes first."""
+    for strict in (True,) if exact else (True, False):
+        for branch in schema.get("anyOf", ()):
+            if (fitted := _fitted(branch, value, exact=strict)) is not _MISFIT:
+                return fitted
+        for each in schema.get("enum", ()):
+            if each == value and (type(each) is type(value) or not (strict or _number(type(each), value) is _MISFIT)):
+                return each
+    return _MISFIT
+
+
+def _number(kind: type, value: Any) -> Any:
+    if kind is int and type(value) is float and value.is_integer():
+        return int(value)
+    try:
+        return float(value) if kind is float and type(value) is int else _MISFIT
+    except OverflowError:
+        return _MISFIT
+
+
+def _check_classes(schema: Mapping[str, Any], value: Any, path: str) -> None:
+    """Raises UsageError for a subclass of a JSON class, such as a StrEnum, unless an annotation asks for the JSON class."""
+    if not schema and type(value) not in CLASSES:
+        base = next(each.__name__ for each in type(value).__mro__ if each in CLASSES)
+        raise UsageError(
+            f"{path} is {quoted(value)}, a {type(value).__name__}, but would reach the handler as a plain {base}: "
+            f"annotate its type, or pass a plain {base}"
+        )
+    if not isinstance(value, list | dict):
+        return
+    schema = next((each for each in schema.get("anyOf", ()) if fault(each, value) is None), schema)
+    inner = schema.get("items") or schema.get("additionalProperties") or {}
+    for step, member in value.items() if isinstance(value, dict) else enumerate(value):
+        if type(step) not in CLASSES and "additionalProperties" not in schema:
+            _check_classes({}, step, f"a key of {path}")
+        if type(member) not in CLASSES or isinstance(member, list | dict):
+            _check_classes(inner, member, f"{path}.{step}" if isinstance(value, dict) else f"{path}[{step}]")

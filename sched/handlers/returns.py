@@ -1,0 +1,89 @@
+"""Converts the results of a handler between JSON and the type of its return annotation."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import UsageError
+from rota.sched.base.explain import check_json
+from rota.sched.base.storable import loads
+from rota.sched.handlers import plain
+from rota.sched.handlers.sameness import loses_keys, same
+from rota.sched.handlers.signature import plain_schema, return_hint
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.handlers.conversion import Converter
+
+PATH = "the result"
+
+
+class Returns:
+    """The results of one handler. Rota reads the annotation on first use, and ignores one that JSON cannot express."""
+
+    def __init__(self, function: Callable[..., Any], handler: str) -> None:
+        self._function = function
+        self.handler = handler
+
+    @cached_property
+    def _schema(self) -> dict[str, Any] | None:
+        return plain_schema(return_hint(self._function))
+
+    @cached_property
+    def _converter(self) -> Converter | None:
+        if self._schema is not None:
+            return None
+        from rota.sched.handlers.conversion import Converter  # noqa: PLC0415 - imports pydantic, which takes 50 ms
+
+        try:
+            return Converter(return_hint(self._function), "result")
+        except UsageError:
+            return None
+
+    @property
+    def nothing(self) -> bool:
+        """Whether the annotation is None."""
+        return self._schema == {"type": "null"}
+
+    def dump(self, value: Any) -> str:
+        """Returns a result as JSON text. Raises UsageError, TypeError or ValueError if it would not come back."""
+        if self._converter is None:
+            return _dumps(value)
+        try:
+            dumped = self._converter.dump(value, PATH)
+            self._converter.check(value, dumped, PATH, "`wait`")
+        except UsageError:
+            if not self._comes_back_as_json(value):
+                raise
+            dumped = value
+        return _dumps(dumped)
+
+    def load(self, stored: Any) -> Any:
+        """Returns a stored result with the annotated type. One that does not fit the annotation stays as it is."""
+        with suppress(UsageError):
+            if self._converter is None:
+                return plain.load(self._schema or {}, stored, PATH)
+            loaded = self._converter.load(stored, PATH)
+            return stored if loses_keys(stored, loaded) else loaded
+        return stored
+
+    def _comes_back_as_json(self, value: Any) -> bool:
+        """Whether a value is JSON that `load` leaves alone. The annotation does not bind `ctx.result`, and it can be wrong."""
+        try:
+            check_json(value, PATH)
+        except UsageError:
+            return False
+        return same(value, self.load(loads(json.dumps(value))))
+
+
+def _object(value: Any) -> Any:
+    from rota.sched.handlers.conversion import by_class  # noqa: PLC0415 - as above
+
+    return by_class(value, "a value")
+
+
+_dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=_object).encode
