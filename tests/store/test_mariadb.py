@@ -50,6 +50,16 @@ def effort(house):
     return lambda: sum(int(value) for _, value in house.run(execute(counters)))
 
 
+@pytest.mark.parametrize("inherited", [False, True])
+def test_the_tables_hold_all_characters_and_tell_their_case_apart(house, inherited):
+    if inherited:
+        house.run(execute(sa.text("alter table rota_job convert to character set latin1")))
+        house.store.migrate()
+    (ref,) = house.submit(house.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
+    assert house.future(ref.id)["args"] == {"city": "Łódź 🚀"}
+    assert house.find("job", tenant="ACME") == []
+
+
 def test_two_processes_can_do_the_same_at_the_same_time(house):
     """Both see the other one's rows only after its commit."""
     links = [house.store.link("race") for _ in range(2)]

@@ -41,6 +41,9 @@ LISTEN_SECONDS = 0.1
 """The interval at which a process looks for changes by other processes in SQLite."""
 
 _VERSION = sa.text("pragma data_version")
+_OTHER_COLLATION = sa.text(
+    "select table_name from information_schema.tables where table_schema = database() and table_collation <> :ours"
+).bindparams(ours=t.COLLATION)
 _ASKED = sa.select(t.run.c.job_id).where(t.run.c.state == "running", t.run.c.cancel_requested)
 
 
@@ -241,7 +244,17 @@ class SqlStore(Reading):
             with self._engine.begin() as connection:
                 older = t.store.c.version < t.VERSION  # so far, new versions have only added tables
                 connection.execute(sa.update(t.store).where(older).values(version=t.VERSION))
+            if self.dialect != "sqlite":
+                self._convert_tables()
         return str(t.VERSION)
+
+    def _convert_tables(self) -> None:
+        """Converts tables that have the server's default character set, which may lack characters and ignore their case."""
+        with self._engine.begin() as connection:
+            for name in t.metadata.tables.keys() & set(connection.scalars(_OTHER_COLLATION)):
+                connection.exec_driver_sql(
+                    f"alter table {name} convert to character set {t.CHARSET} collate {t.COLLATION}"
+                )
 
     def migration_sql(self) -> str:
         """The statements that `migrate` would run on an empty store."""

@@ -7,6 +7,7 @@ values are text, too. `run` holds live, dead and ended runs, so a tick is in exa
 from __future__ import annotations
 
 import hashlib
+from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.model.ledger import Run
@@ -16,6 +17,13 @@ VERSION = 2
 """The version of the schema."""
 
 metadata = sa.MetaData()
+
+CHARSET, COLLATION = "utf8mb4", "utf8mb4_bin"
+_OPTIONS: dict[str, Any] = {
+    f"{dialect}_{option}": value
+    for dialect in ("mysql", "mariadb")  # SQLAlchemy reads only the options that are named after the URL's scheme
+    for option, value in {"engine": "InnoDB", "charset": CHARSET, "collate": COLLATION}.items()
+}
 
 _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
@@ -59,9 +67,7 @@ def _table(name: str, key: str, required: str, optional: str = "", *more: sa.sch
         *(_column(each, nullable=False) for each in required.split()),
         *(_column(each) for each in optional.split()),
         *more,
-        mysql_engine="InnoDB",
-        mysql_charset="utf8mb4",
-        mysql_collate="utf8mb4_bin",
+        **_OPTIONS,
     )
 
 
@@ -112,9 +118,7 @@ member = sa.Table(
     ),
     sa.Column("version", sa.String(100), nullable=False),
     _column("ended_at"),
-    mysql_engine="InnoDB",
-    mysql_charset="utf8mb4",
-    mysql_collate="utf8mb4_bin",
+    **_OPTIONS,
     sqlite_autoincrement=True,
 )
 store = _table("store", "id", "version", "swept_at scanned_at kept_at keep_s")
