@@ -113,7 +113,10 @@ class Context(Protocol):
         """
 
     def result(self, value: Any) -> None:
-        """Sets the run's result, a JSON value of at most 64 kB. A larger result is not stored."""
+        """Sets the run's result, in place of the return value. It can have the same types as an argument, or else raises UsageError.
+
+        A result of more than 64 kB of JSON is not stored, and `Client.wait` raises ResultLost.
+        """
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
         """Submits a job from a sync handler. Inside `ctx.transaction()`, the job is stored only if that transaction commits.

@@ -149,8 +149,9 @@ class Conversion:
 
 def by_class(value: Any, path: str) -> Any:
     """Returns the JSON of an object that has no annotation. Raises UsageError if the object's own class could not restore it."""
+    kind: Any = next((each for each in TIMES if isinstance(value, each)), type(value))
     try:
-        converter = _of_class(next((kind for kind in TIMES if isinstance(value, kind)), type(value)))
+        converter = _of_class(kind)
     except UsageError as error:
         raise UsageError(f"{path} is {quoted(value)}, of class {error}") from None
     dumped = converter.dump(value, path)
@@ -159,7 +160,7 @@ def by_class(value: Any, path: str) -> Any:
 
 
 @lru_cache(maxsize=256)
-def _of_class(kind: type) -> Converter:
+def _of_class(kind: Any) -> Converter:
     return Converter(kind, "value")
 
 

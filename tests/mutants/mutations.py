@@ -674,7 +674,7 @@ MUTATIONS = (
     Mutation(
         "isolated-processes-do-not-report-commits",
         0,
-        (Edit(CHILD, '("completed", "committing", "superseded", "progress")', '("progress",)'),),
+        (Edit(CHILD, '("completed", "committing", "kept", "superseded", "progress")', '("progress",)'),),
         (PROCESSES + "test_the_worker_knows_whether_a_dead_process_had_committed",),
     ),
     Mutation(
