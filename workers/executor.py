@@ -21,10 +21,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from rota.workers.calling import Origin
-from rota.workers.failures import release
+from rota.workers.failures import release, where_task, where_thread
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
+    from types import TracebackType
 
     from rota.workers.attempt import Attempt
     from rota.workers.context import RunContext
@@ -62,8 +63,8 @@ class Executor:
         """Wakes idle threads. True makes one of them work, False makes one of them end."""
         self._calling = False
         """Whether a wake-up is pending."""
-        self._called: set[Attempt] = set()
-        """The attempts that are running in threads."""
+        self._called: dict[Attempt, int] = {}
+        """The attempts that are running in threads, each with the id of its thread."""
         self._giving_up = threading.Lock()
         self._done: deque[Ended] = deque()
         self._delivering = False
@@ -120,7 +121,13 @@ class Executor:
             )
             if not attempt.handler.is_async:
                 self._start_thread()
-            self.ended([(attempt, None, error)])
+            self.ended([(attempt, None, error.with_traceback(self._where(attempt)))])
+
+    def _where(self, attempt: Attempt) -> TracebackType | None:
+        """Returns the place at which a handler is stuck."""
+        if attempt in self._tasks:
+            return where_task(self._tasks[attempt])
+        return where_thread(self._called.get(attempt, 0), below=Executor._call.__code__)
 
     def close(self) -> None:
         """Ends the threads. A busy thread ends after its current attempt."""
@@ -157,7 +164,7 @@ class Executor:
 
     def _call(self, attempt: Attempt) -> Ended:
         attempt.started = time.monotonic()
-        self._called.add(attempt)
+        self._called[attempt] = threading.get_ident()
         try:
             if attempt.cancelled:
                 return attempt, None, asyncio.CancelledError()
@@ -166,7 +173,7 @@ class Executor:
             return attempt, None, error
         finally:
             with self._giving_up:
-                self._called.discard(attempt)
+                del self._called[attempt]
 
     def _report(self, ended: Ended) -> None:
         """Passes an ended attempt to the event loop, unless it was given up before."""

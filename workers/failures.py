@@ -1,15 +1,20 @@
-"""Logs the failures of attempts, and frees the memory that their exceptions hold."""
+"""The exceptions of failed attempts: their tracebacks, their log lines, and the memory that they hold."""
 
 from __future__ import annotations
 
 import json
 import logging
+import sys
 import traceback
-from typing import TYPE_CHECKING
+from types import TracebackType
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.masks import mask_text
 
 if TYPE_CHECKING:
+    import asyncio
+    from types import CodeType, FrameType
+
     from rota.sched.model.run import End
     from rota.workers.attempt import Attempt
 
@@ -45,6 +50,33 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     record = log.makeRecord(log.name, logging.ERROR, path, line, message, values, raised, function)
     record.exc_text = text.rstrip()
     log.handle(record)
+
+
+def where_thread(ident: int, below: CodeType) -> TracebackType | None:
+    """Returns the stack of a running thread as a traceback, from the function that `below` has called."""
+    frames: list[FrameType] = []
+    frame = sys._current_frames().get(ident)  # noqa: SLF001 - there is no other way
+    while frame is not None and frame.f_code is not below:
+        frames.insert(0, frame)
+        frame = frame.f_back
+    return _as_traceback(frames)
+
+
+def where_task(task: asyncio.Task[Any]) -> TracebackType | None:
+    """Returns the coroutines of a waiting task as a traceback."""
+    frames: list[FrameType] = []
+    coroutine: Any = task.get_coro()
+    while (frame := getattr(coroutine, "cr_frame", None)) is not None:
+        frames.append(frame)
+        coroutine = coroutine.cr_await
+    return _as_traceback(frames)
+
+
+def _as_traceback(frames: list[FrameType]) -> TracebackType | None:
+    trace = None
+    for frame in reversed(frames):
+        trace = TracebackType(trace, frame, frame.f_lasti, frame.f_lineno or 0)
+    return trace
 
 
 def release(error: BaseException | None) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from contextlib import closing
@@ -12,6 +13,7 @@ import pytest
 from rota import Client
 from rota.sched.model.job import Call
 
+from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
 
 HERE = Path(__file__).parent
@@ -101,6 +103,29 @@ def test_a_run_works_after_the_server_has_closed_djangos_connection(shop):
         runs = shop.history(name)
         assert [attempt for _, attempt in runs] == [1, 1, 1]
         assert runs[2][0] != runs[1][0]
+
+
+def test_a_coroutine_that_a_sync_handler_returns_gets_a_fresh_connection(shop):
+    shop.start("scheduler")
+    shop.start("worker")
+    with Client.open(shop.store) as client:
+        for _ in range(2):
+            backend = client.wait(client.submit(Call("in_returned_coroutine", {}, "shop")), BOUND)
+            assert shop.value("select pg_terminate_backend(%s, 10000)", backend)
+    assert [attempt for _, attempt in shop.history("in_returned_coroutine")] == [1, 1]
+
+
+@pytest.mark.parametrize("processes", ["1", "2"])
+def test_members_log_as_the_settings_say(shop, tmp_path, processes):
+    log = tmp_path / "shop.log"
+    log.touch()
+    shop.env["SHOP_LOG"] = str(log)
+    shop.start("scheduler")
+    shop.start("worker", "--processes", processes)
+    with Client.open(shop.store) as client:
+        client.submit(Call("fails", {}, "shop"))
+    shop.until("the traceback", lambda: 'raise ValueError("out of stock")' in log.read_text())
+    assert re.search(r"^scheduler \d+ joined", log.read_text(), re.MULTILINE)
 
 
 def test_a_database_without_psycopg_is_refused_with_a_remedy(shop):

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import traceback
 from types import SimpleNamespace
 
 import pytest
@@ -138,6 +139,23 @@ async def test_a_handler_that_outlives_its_timeout_is_given_up_and_its_later_end
         stubborn.gate.set()
         await until_async(lambda: not bench.executor.stuck)
         assert len(bench.ends) == 1
+
+
+@pytest.mark.parametrize(("kind", "function"), [("coroutine", "swallow"), ("thread", "hang")])
+async def test_the_error_of_a_stuck_handler_shows_where_it_is(impatient, kind, function):
+    async with Bench() as bench:
+        stubborn, entered = Stubborn(), threading.Event()
+
+        def hang():
+            entered.set()
+            stubborn.gate.wait(BOUND)
+
+        attempt = stubborn.attempt(kind) if kind == "coroutine" else Attempt(hang, timeout=1.0)
+        bench.executor.submit([attempt])
+        await until_async(lambda: attempt.started if kind == "coroutine" else entered.is_set())
+        bench.executor.give_up_overdue()
+        stubborn.gate.set()
+        assert function in [frame.name for frame in traceback.extract_tb(bench.ends[0][2].__traceback__)]
 
 
 async def test_a_coroutine_without_timeout_that_swallows_its_cancel_is_given_up_as_cancelled(impatient):

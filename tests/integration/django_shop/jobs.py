@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from asgiref.sync import sync_to_async
 from django.db import connection
-from rota import App
+from rota import App, Retry
 
 from django_shop.models import Order
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable
 
 app = App("shop")
 
@@ -31,6 +36,16 @@ def in_thread() -> int:
 @app.handler
 async def in_task() -> int:
     return await sync_to_async(backend)()
+
+
+@app.handler
+def in_returned_coroutine() -> Awaitable[int]:
+    return sync_to_async(backend)()
+
+
+@app.handler(retry=Retry(attempts=1))
+def fails() -> None:
+    raise ValueError("out of stock")
 
 
 @app.handler(isolate="process")

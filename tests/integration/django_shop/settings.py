@@ -23,3 +23,9 @@ ROTA = {
     "APP": "django_shop.jobs:app",
     "CONCURRENCY": 1,
 }
+if "SHOP_LOG" in os.environ:
+    LOGGING = {
+        "version": 1,
+        "handlers": {"file": {"class": "logging.FileHandler", "filename": os.environ["SHOP_LOG"]}},
+        "root": {"handlers": ["file"], "level": "INFO"},
+    }
