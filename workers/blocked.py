@@ -12,10 +12,11 @@ import threading
 import traceback
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Heartbeat, stack
 from rota.sched.model.ledger import entry
 from rota.workers.attempt import describe
-from rota.workers.loops import run_of
+from rota.workers.loops import variables_in
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -30,7 +31,8 @@ class LoopBlocked(Exception):  # noqa: N818 - describes the event
 def blocker() -> Attempt | None:
     """Returns the attempt that the event loop of the main thread is executing. Call this from another thread."""
     frame = sys._current_frames().get(threading.main_thread().ident or 0)  # noqa: SLF001 - there is no other way
-    ctx: Any = frame and run_of(each for each, _ in traceback.walk_stack(frame))
+    variables = frame and variables_in(each for each, _ in traceback.walk_stack(frame))
+    ctx: Any = variables.get(CURRENT) if variables else None
     return ctx and ctx._attempt  # type: ignore[no-any-return]  # noqa: SLF001 - a RunContext
 
 

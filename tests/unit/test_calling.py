@@ -18,6 +18,7 @@ import pytest
 import sqlalchemy as sa
 from rota import App, Context, Retry, UsageError, current_run
 from rota.testing import Sandbox
+from rota.workers import loops
 
 ID = UUID("0199c1d2-7b31-7c0e-8000-000000000001")
 tenant = ContextVar("tenant", default=None)
@@ -225,6 +226,24 @@ def test_an_exit_fails_only_the_attempt(work):
     ran = run(work)
     assert ran.outcome == "dead"
     assert isinstance(ran.error, SystemExit | KeyboardInterrupt)
+
+
+def test_an_exit_that_a_thread_hands_to_the_loop_ends_only_its_callback():
+    async def work():
+        loop = asyncio.get_running_loop()
+        await loop.run_in_executor(None, loop.call_soon_threadsafe, sys.exit)
+        return "done"
+
+    assert run(work).result == "done"
+
+
+def test_a_task_outside_of_all_runs_can_still_exit():
+    with pytest.raises(SystemExit):
+        loops.run(exits_in_a_task_that_nobody_awaits())
+
+
+async def exits_in_a_task_that_nobody_awaits():
+    await asyncio.wait([asyncio.create_task(exits())])
 
 
 def test_ctrl_c_and_a_failed_test_pass_through_the_sandbox():
