@@ -250,7 +250,7 @@ def test_each_job_of_a_parent_and_its_forked_children_is_stored(url, state):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("url", ["mariadb"], indirect=True)
-def test_a_child_that_exits_leaves_the_connection_of_its_parent_open(url):
+def test_a_child_neither_closes_nor_uses_the_connection_of_its_parent(url):
     code = """
 import os, sys
 import sqlalchemy as sa
@@ -266,6 +266,11 @@ before = client.run(connection_id())
 if os.fork() == 0:
     sys.exit()
 os.wait()
-print(client.run(connection_id()) == before)
+print(client.run(connection_id()) == before, flush=True)
+client.close()
+if os.fork() == 0:
+    print(client.run(connection_id()) != before)
+else:
+    os.wait()
 """
-    assert subprocess.check_output([sys.executable, "-P", "-c", code, url], timeout=BOUND) == b"True\n"
+    assert subprocess.check_output([sys.executable, "-P", "-c", code, url], timeout=BOUND) == b"True\nTrue\n"
