@@ -19,7 +19,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import as_json, fault, linked
 from rota.sched.base.storable import loads
-from rota.sched.handlers.sameness import TIMES, has_fields, loses_keys, same
+from rota.sched.handlers.sameness import TIMES, has_fields, loses, same
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
@@ -84,7 +84,7 @@ class Converter:
         Pydantic leaves a value alone that already has one of the annotated types, so such a value stands only for itself.
         """
         try:
-            if loses_keys(given, loaded) or not (given == dumped or _equal(self._flat(given), self._flat(loaded))):
+            if loses(given, loaded) or not (given == dumped or _equal(self._flat(given), self._flat(loaded))):
                 return False
             return same(self._adapter.validate_python(given), loaded)
         except ValueError:

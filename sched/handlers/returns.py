@@ -11,7 +11,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import check_json
 from rota.sched.base.storable import loads
 from rota.sched.handlers import plain
-from rota.sched.handlers.sameness import loses_keys, same
+from rota.sched.handlers.sameness import loses, same
 from rota.sched.handlers.signature import plain_schema, return_hint
 
 if TYPE_CHECKING:
@@ -66,9 +66,10 @@ class Returns:
         """Returns a stored result with the annotated type. One that does not fit the annotation stays as it is."""
         with suppress(UsageError):
             if self._converter is None:
-                return plain.load(self._schema or {}, stored, PATH)
-            loaded = self._converter.load(stored, PATH)
-            return stored if loses_keys(stored, loaded) else loaded
+                loaded = plain.load(self._schema or {}, stored, PATH)
+            else:
+                loaded = self._converter.load(stored, PATH)
+            return stored if loses(stored, loaded) else loaded
         return stored
 
     def _comes_back_as_json(self, value: Any) -> bool:

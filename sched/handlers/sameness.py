@@ -43,12 +43,13 @@ def same(given: Any, loaded: Any) -> bool:  # noqa: PLR0911 - one for each kind 
     return bool(given == loaded)
 
 
-def loses_keys(given: Any, loaded: Any) -> bool:
-    """Whether a dict comes back as a dict with fewer keys, as pydantic drops those that a TypedDict does not declare."""
+def loses(given: Any, loaded: Any) -> bool:
+    """Whether pydantic has dropped keys that a TypedDict does not declare, or has rounded a whole number to a float."""
     if isinstance(given, Mapping) and isinstance(loaded, Mapping):
-        return len(loaded) < len(given) or any(loses_keys(given[key], loaded[key]) for key in given if key in loaded)
-    sequences = isinstance(given, list | tuple) and isinstance(loaded, list | tuple)
-    return sequences and any(map(loses_keys, given, loaded))
+        return len(loaded) < len(given) or any(loses(given[key], loaded[key]) for key in given if key in loaded)
+    if isinstance(given, list | tuple) and isinstance(loaded, list | tuple):
+        return any(map(loses, given, loaded))
+    return isinstance(given, int) and isinstance(loaded, float) and given != loaded
 
 
 def has_fields(value: Any) -> bool:

@@ -9,11 +9,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from rota import Client, UsageError, every
+from rota import Client, RunFailed, UsageError, every
 from rota.sched.model.job import Call
 from rota.testing import Sandbox
 
-from tests.conftest import ROOT
+from tests.conftest import BOUND, ROOT
 from tests.integration.conftest import fleet_on
 
 HERE = Path(__file__).parent
@@ -48,6 +48,25 @@ def test_each_type_arrives_in_sync_async_and_isolated_handlers(fleet):
         jobs = [client.submit(handler.call(**VALUES)).id for handler in HANDLERS]
     for job in jobs:
         assert result(fleet, job) == ARRIVED
+
+
+def test_a_result_that_follows_the_commit_arrives_with_its_type(fleet):
+    with Client.open(fleet.store) as client:
+        jobs = client.submit_many(handler.call() for handler in typed_app.ORDERS)
+        assert [client.wait(job, BOUND) for job in jobs] == [VALUES["order"]] * 3
+
+
+def test_arguments_from_sql_have_the_annotated_type_or_the_run_is_dead(fleet):
+    submit = "select rota.submit('repeat', %s)::text"
+    with Client.open(fleet.store) as client:
+        assert client.wait(fleet.value(submit, '{"times": 1.0, "price": 3}'), BOUND) == "3.0"
+        with pytest.raises(RunFailed, match=r"argument repeat\.times is '1': give a whole number"):
+            client.wait(fleet.value(submit, '{"times": "1"}'), BOUND)
+
+
+def test_the_command_line_fails_if_the_result_is_lost(fleet):
+    said = fleet.rota("submit", "repeat", "--args", '{"times": 30000}', "--wait", "60s", code=1)
+    assert "has succeeded, but the result was not stored: it has 90002 bytes" in said
 
 
 def test_the_command_line_checks_and_submits_text(fleet):

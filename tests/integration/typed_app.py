@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from pydantic import BaseModel
-from rota import App, Retry
+from rota import App, Context, Retry
 from typing_extensions import TypedDict
 
 app = App("typed")
@@ -110,3 +110,21 @@ HANDLERS = [
 @app.handler(retry=once)
 def remind(customer: UUID, at: datetime) -> str:
     return f"{customer.hex} {at.timestamp():.0f}"
+
+
+def order(ctx: Context) -> Order:
+    with ctx.transaction():
+        return VALUES["order"]
+
+
+async def order_later(ctx: Context) -> Order:
+    async with ctx.transaction():
+        return VALUES["order"]
+
+
+ORDERS = [app.handler(order), app.handler(order_later), app.handler(name="order_apart", isolate="process")(order)]
+
+
+@app.handler
+def repeat(times: int, price: float = 0.0) -> str:
+    return repr(price) * times

@@ -280,6 +280,7 @@ def changed(value, **attributes):
         (dict[int | str, int], {1: 1, "1": 2}),
         (OrderedDict[str, int], OrderedDict(b=1, a=2)),
         (list[UUID], {ID}),
+        (Annotated[float, Field(gt=0)], 2**53 + 1),
     ],
 )
 def test_a_value_that_would_arrive_as_another_class_or_with_other_content_is_refused(annotation, value):
@@ -337,8 +338,8 @@ def test_extra_arguments_arrive_with_their_annotated_type():
 
 
 @pytest.mark.parametrize("value", [SecretStr("x"), [Login(token="abc")]])
-def test_new_arguments_that_would_lose_content_are_refused(value):
-    with Client.open("sqlite:///never-opened.db") as client:
+def test_new_arguments_that_would_lose_content_are_refused(value, tmp_path):
+    with Client.open(f"sqlite:///{tmp_path}/jobs.db") as client:
         for change in (client.update, lambda _, args: client.redrive(everything=True, args=args)):
             with pytest.raises(UsageError, match=r"args\.a.* but would reach"):
                 change("nightly", args={"a": value})

@@ -58,6 +58,7 @@ def run(sandbox, function, returns=Any):
         (Charge, Charge(5), Charge(5)),
         (Charge, {"cents": 5}, Charge(5)),
         (float, 3, 3.0),
+        (float, 2**53 + 1, 2**53 + 1),
         (tuple[int, Decimal], (1, Decimal("1.10")), (1, Decimal("1.10"))),
         (Any, {"on": date(2030, 1, 1), "charge": Charge(5)}, {"on": "2030-01-01", "charge": {"cents": 5}}),
         (None, Decimal("1.10"), "1.10"),
