@@ -244,7 +244,7 @@ class SqlStore(Reading):
             with self._engine.begin() as connection:
                 older = t.store.c.version < t.VERSION  # so far, new versions have only added tables
                 connection.execute(sa.update(t.store).where(older).values(version=t.VERSION))
-            if self.dialect != "sqlite":
+            if self.dialect in {"mysql", "mariadb"}:
                 self._convert_tables()
         return str(t.VERSION)
 
