@@ -11,10 +11,11 @@ from servers import MariaDB
 from tests.conftest import own
 
 
-def engine_of(url):
+def engine_of(url, **options):
+    """An engine as a user creates it, with the defaults of the database and the driver."""
     url = sa.make_url(url)
     driver = {"postgresql": "+psycopg", "sqlite": ""}.get(url.drivername, "+pymysql")
-    return sa.create_engine(url.set(drivername=url.drivername + driver), poolclass=sa.NullPool)
+    return sa.create_engine(url.set(drivername=url.drivername + driver), poolclass=sa.NullPool, **options)
 
 
 @pytest.fixture(scope="module")

@@ -62,6 +62,8 @@ BATCH = 500
 """The largest number of runs in one statement."""
 DOUBT_SECONDS = 120.0
 """The time within which a begin without an answer may still take effect. No statement runs that long."""
+LOCKED_SECONDS = 0.2
+"""The pause before the worker sends the end of a locked run again, if no other run ends meanwhile."""
 
 
 @dataclass(eq=False)
@@ -111,6 +113,10 @@ class Pipeline:
         """
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
+        self._locked: set[Attempt] = set()
+        """The attempts whose ends wait in the outbox for another transaction. They take no slot."""
+        self._taken: deque[Begun] = deque(maxlen=BATCH)
+        """The latest runs that the store has taken from this worker."""
         self._outcomes: defaultdict[str, str] = defaultdict(str)
         """The latest outcomes of each limit with a breaker, which the store does not know yet: 1 for a fault of the service."""
         self._faults: dict[str, End] = {}
@@ -148,9 +154,12 @@ class Pipeline:
             else:
                 backoff.reset()
                 del self._outbox[: len(batch)]
-                if not self._outbox:
-                    self._filled.clear()
                 self._acknowledge(batch, refused)
+                if len(self._outbox) == len(self._locked):
+                    self._filled.clear()
+                    if self._locked:
+                        await set_within(self._filled, LOCKED_SECONDS)
+                        self._filled.set()
 
     # The steps, in order.
 
@@ -340,13 +349,19 @@ class Pipeline:
             self._doubt([job.key])  # the store assigned the run to this worker, but the answer was lost
         if standing.state is None or standing.dispatch != job.work.dispatch:
             self._messages.ack(job)
-        elif standing.state == "waiting" and not standing.seconds:
+        elif standing.state == "waiting" and not (standing.seconds or standing.locked):
             self.put(job)
         else:
             self._messages.defer(job, max(1.0, standing.seconds))
 
     def _refused(self, attempt: Attempt, end: End, standing: Standing) -> None:
-        """Handles a rejected end: the run has another fence by now, or a user has requested a cancel."""
+        """Handles a rejected end: the run has another fence by now, it is locked, or a user has requested a cancel."""
+        if standing.locked:
+            self._outbox.append((attempt, end))
+            self._locked.add(attempt)
+            self._wake.set()
+            return
+        self._locked.discard(attempt)
         if standing.fence == end.fence:
             self._end(attempt, attempt.end("cancelled", "cancelled while it ran", error=end.error))
             return
@@ -365,6 +380,7 @@ class Pipeline:
         if attempt.completed:
             self.stats.ended("succeeded")
             return
+        self._taken.append(attempt.run)
         later = end.kind in {"retry", "snooze", "release"}
         what: Refusal = "transaction" if attempt.superseded else "retry" if later else "finish"
         self.stats.superseded(what)
@@ -391,9 +407,10 @@ class Pipeline:
         now = time.monotonic()
         while self._short and self._short[0] < now - 0.1:
             self._short.popleft()
-        return min(BATCH, max(0, self.settings.concurrency + len(self._short) - len(self.running)))
+        return min(BATCH, max(0, self.settings.concurrency + len(self._short) + len(self._locked) - len(self.running)))
 
     def _free_slot(self, attempt: Attempt) -> None:
+        self._locked.discard(attempt)
         if self.running.pop((attempt.run.key, attempt.run.fence), None) is not None:
             now = time.monotonic()
             if now - attempt.began < 1.0 and not attempt.released:
@@ -431,6 +448,12 @@ class Pipeline:
         """The handlers of recent messages that this worker does not have. The heartbeat thread reads this as well."""
         now = time.monotonic()
         return {name for name, until in list(self._unknown.items()) if until > now}
+
+    @property
+    def lost(self) -> list[Begun]:
+        """The runs that this worker has begun, and could not end before it was declared dead."""
+        unfinished = (attempt.run for attempt in self.running.values() if not attempt.completed)
+        return list({(run.key, run.fence): run for run in (*self._taken, *unfinished)}.values())
 
     def _doubt(self, keys: Iterable[RunKey]) -> None:
         self._doubtful |= dict.fromkeys(keys, time.monotonic() + DOUBT_SECONDS)

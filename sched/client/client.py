@@ -159,8 +159,8 @@ class Requests:
         Args:
             call: the handler and its arguments, from `handler.call(...)`.
             when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
-            connection: stores the job in a transaction of yours. Pass a psycopg connection, or an SQLAlchemy connection or
-                session that uses psycopg 3. The job exists once you commit. `AsyncClient` takes the asyncio versions.
+            connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a psycopg
+                connection. The job exists once you commit. `AsyncClient` takes the asyncio versions.
             key: an idempotency key. For 7 days, the same request with this key returns the same job instead of a new one.
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job

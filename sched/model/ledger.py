@@ -173,6 +173,10 @@ class Run(NamedTuple):
         """The run after the end of an attempt, or after a message from it. None if the attempt may not write."""
         if end.kind == "completed":
             return self._completed(end, now)
+        if end.kind == "pardon":
+            return (
+                self._replace(losses=self.losses - 1) if self.live and self.losses and self.fence != end.fence else self
+            )
         if self.state != "running" or self.fence != end.fence:
             return None
         if end.kind == "checkpoint":

@@ -54,6 +54,7 @@ class Standing(NamedTuple):
 
     state: None if the run no longer exists.
     seconds: the time until it makes sense to try again: the rest of the retry delay, or of the owner's lease.
+    locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
     """
 
     state: str | None
@@ -63,6 +64,7 @@ class Standing(NamedTuple):
     owner: int | None = None
     cancel_requested: bool = False
     seconds: float = 0.0
+    locked: bool = False
 
 
 class Begins(NamedTuple):
@@ -83,7 +85,9 @@ class Begins(NamedTuple):
 NO_RESULT = "null"
 """The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
 
-EndKind = Literal["succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed"]
+EndKind = Literal[
+    "succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed", "pardon"
+]
 
 
 class End(NamedTuple):
@@ -97,11 +101,13 @@ class End(NamedTuple):
     progress: the attempt continues. `result` is for people.
     completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
         It replaces NO_RESULT. If its own `result` is NO_RESULT, the handler has returned None.
+    pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
 
     With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
 
     hold: the error is the fault of a service, not of the run. The handler's limit pauses for this many seconds, or with 0 its breaker
         decides. The store ignores this.
+    waits: the store waits if another transaction has locked the run. Otherwise it may skip the end, so that it holds up no others.
     """
 
     key: RunKey
@@ -113,6 +119,7 @@ class End(NamedTuple):
     seconds: float = 0.0
     redispatch: bool = False
     hold: float | None = None
+    waits: bool = False
 
 
 class Death(NamedTuple):

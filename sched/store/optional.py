@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from rota.sched.base.errors import UsageError
@@ -64,11 +65,19 @@ class SqlConnections(Protocol):
         """The asyncio twin of `engine`."""
         raise UsageError(_NO_SQL)
 
+    def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        """Keeps a handler from ending the transaction on `connection` with SQL text, or through the driver.
+
+        The connection comes from `engine`, or is the synchronous side of one from `async_engine`. The transaction may commit at the end
+        of the block. Without a seal, Rota refuses only the methods of SQLAlchemy's connection.
+        """
+        return nullcontext()
+
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
         """Runs a transaction inside the caller's open transaction, and commits nothing.
 
-        If it fails, the caller's transaction is unchanged and can continue. Raises UsageError if the store does not support
-        this kind of connection.
+        If it fails, its writes are undone. An error that belongs to the caller's transaction, such as a deadlock, reaches the caller
+        as its own statements would raise it. Raises UsageError if the store does not support this kind of connection.
         """
         raise UsageError(_NO_SQL)
 

@@ -161,7 +161,7 @@ class Working(Protocol):
         """Stores the ends and the progress of attempts. Returns only the refused ones, with the current state of their runs.
 
         An entry is refused if the attempt has lost its fence, if an earlier try has already stored it, or if it would continue
-        a run that should be cancelled.
+        a run that should be cancelled. Unless an entry `waits`, the store may also refuse it because its run is `locked`.
         """
 
     def compare(

@@ -121,6 +121,12 @@ async def test_a_run_that_has_become_ready_is_begun_again():
     assert (bench.pipeline.waiting, bench.publisher.published) == (1, [])
 
 
+async def test_a_locked_run_waits_in_the_broker():
+    bench = Bench()
+    await bench.begin(Begins([], bench.stands("waiting", 1, locked=True)))
+    assert (bench.pipeline.waiting, len(bench.publisher.published)) == (0, 1)
+
+
 async def test_a_duplicate_message_waits_for_the_first_one():
     bench = Bench()
     bench.pipeline.put(bench.job)
@@ -328,6 +334,20 @@ async def test_a_failure_after_a_cancel_request_is_stored_as_a_cancel():
     assert (bench.consumer.settled, bench.publisher.published) == ([], [])
     ((_, end),) = bench.pipeline._outbox
     assert (end.kind, end.error) == ("cancelled", "{}")
+
+
+async def test_the_end_of_a_locked_run_takes_no_slot_and_is_sent_until_it_is_stored():
+    bench = Bench()
+    bench.link.answers["settle"] = bench.stands("running", 1, fence=bench.attempt.run.fence, locked=True)
+    bench.run(bench.attempt)
+    ending = asyncio.create_task(bench.pipeline.end_runs())
+    bench.pipeline._end(bench.attempt, bench.attempt.end("succeeded"))
+    await until_async(lambda: len(bench.link.sent) > 1)
+    assert (bench.consumer.settled, bench.pipeline.room(), bench.pipeline.idle) == ([], 4, False)
+    bench.link.answers["settle"] = {}
+    await until_async(lambda: bench.pipeline.idle)
+    ending.cancel()
+    assert bench.consumer.settled == ["ack"]
 
 
 async def test_the_last_failure_rejects_the_message():

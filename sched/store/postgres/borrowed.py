@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
 import sqlalchemy as sa
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
-from rota.sched.base.errors import RotaError, UsageError
-from rota.sched.store.postgres.link import driving, translate
+from rota.sched.base.errors import UsageError
+from rota.sched.store.postgres.link import driving, is_temporary, translate
 from rota.sched.store.transaction import run_awaited, run_now
-from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from rota.sched.store.transaction import Transaction, Work
 
 T = TypeVar("T")
@@ -26,29 +29,50 @@ def run_on(connection: object, txn: Transaction[T]) -> T:
     """Runs a transaction on the caller's connection, and commits nothing.
 
     `connection` is a `psycopg.Connection`, or SQLAlchemy's `Connection` or `Session` over psycopg. Raises UsageError for any
-    other object, and for a connection in autocommit mode outside a transaction. If anything fails, the caller's transaction is
-    unchanged and can continue.
+    other object, and for a connection in autocommit mode outside a transaction. If anything fails, its writes are undone.
     """
-    return run_now(_step(_PlainRows(_driver(connection)), txn))
+    if isinstance(connection, Session | scoped_session):
+        connection = connection.connection()
+    with _as_sqlalchemy_raises(connection):
+        return run_now(_step(_PlainRows(_driver(connection)), txn))
 
 
 async def run_on_async(connection: object, txn: Transaction[T]) -> T:
     """The asyncio twin of `run_on`, for `psycopg.AsyncConnection` and SQLAlchemy's `AsyncConnection` and `AsyncSession`."""
-    return await run_awaited(_step(_PlainRows(await _async_driver(connection)), txn))
+    if isinstance(connection, AsyncSession | async_scoped_session):
+        connection = await connection.connection()
+    with _as_sqlalchemy_raises(connection):
+        return await run_awaited(_step(_PlainRows(await _async_driver(connection)), txn))
 
 
 def _step(connection: _PlainRows, txn: Transaction[T]) -> Work[T]:
+    """Errors that belong to the caller's transaction stay as they are: a conflict with another one, its time limits, its connection."""
+    yield connection.execute(_SAVE)
     try:
-        yield connection.execute(_SAVE)
-        try:
-            value = yield from driving(connection, txn.steps())
-        except (RotaError, psycopg.Error):
+        value = yield from driving(connection, txn.steps())
+    except GeneratorExit:
+        raise
+    except BaseException as error:
+        with suppress(psycopg.Error):  # the connection is lost
             yield connection.execute(_UNDO)
-            raise
-        yield connection.execute(_KEEP)
-    except psycopg.Error as error:
-        raise translate(error) from error
+            yield connection.execute(_KEEP)
+        if isinstance(error, psycopg.Error) and not is_temporary(error):
+            raise translate(error) from error
+        raise
+    yield connection.execute(_KEEP)
     return value
+
+
+@contextmanager
+def _as_sqlalchemy_raises(connection: object) -> Iterator[None]:
+    """Wraps the driver's errors as SQLAlchemy does for the caller's own statements, if the connection is one of SQLAlchemy."""
+    try:
+        yield
+    except psycopg.Error as error:
+        if not isinstance(connection, sa.Connection | AsyncConnection):
+            raise
+        lost = isinstance(error, psycopg.OperationalError) and (error.sqlstate or "08").startswith(("08", "57P"))
+        raise sa.exc.DBAPIError.instance(None, None, error, psycopg.Error, connection_invalidated=lost) from error
 
 
 class _PlainRows:
@@ -62,8 +86,6 @@ class _PlainRows:
 
 
 def _driver(connection: object) -> psycopg.Connection[Any]:
-    if isinstance(connection, Session | scoped_session):
-        connection = connection.connection()
     if isinstance(connection, sa.Connection):
         if not connection.in_transaction():
             connection.begin()  # otherwise SQLAlchemy would skip the commit
@@ -75,8 +97,6 @@ def _driver(connection: object) -> psycopg.Connection[Any]:
 
 
 async def _async_driver(connection: object) -> psycopg.AsyncConnection[Any]:
-    if isinstance(connection, AsyncSession):
-        connection = await connection.connection()
     if isinstance(connection, AsyncConnection):
         if not connection.in_transaction():
             await connection.begin()

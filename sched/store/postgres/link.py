@@ -79,13 +79,18 @@ def translate(error: Exception, *, sent: bool = False) -> RotaError:
         return Unreachable(f"the store's user may not do this: {_first_line(error)}")
     if isinstance(error, psycopg.DataError):
         return UsageError(f"the store rejected a value: {_first_line(error)}")
-    state = getattr(error, "sqlstate", None)
-    if state is not None and state[:2] not in _TEMPORARY:
+    if not is_temporary(error):
         return StoreFault(f"the store rejected a statement: {type(error).__name__}: {_first_line(error)}; see its log")
     unreachable = Unreachable(_outage(error))
     unreachable.late = isinstance(error, _LATE)
     unreachable.unknown = sent and not isinstance(error, _NOT_WRITTEN)
     return unreachable
+
+
+def is_temporary(error: Exception) -> bool:
+    """Whether an error comes from the state of the connection, the transaction or the server, and not from the statement."""
+    state = getattr(error, "sqlstate", None)
+    return not isinstance(error, psycopg.DataError) and (state is None or state[:2] in _TEMPORARY)
 
 
 def _outage(error: Exception) -> str:

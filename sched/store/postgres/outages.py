@@ -9,6 +9,7 @@ import psycopg
 from psycopg import errors
 from psycopg.pq import TransactionStatus
 from rota.sched.store.postgres.link import translate
+from rota.sched.store.seal import causes
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def outages(
 
 def _has_failed(connection: sa.Connection | AsyncConnection) -> bool:
     if connection.closed or connection.invalidated:
-        return connection.invalidated
+        return True
     sync: Any = connection.sync_connection if isinstance(connection, AsyncConnection) else connection
     status = sync.connection.driver_connection.info.transaction_status
     return status in {TransactionStatus.INERROR, TransactionStatus.UNKNOWN}
@@ -52,11 +53,9 @@ def _has_failed(connection: sa.Connection | AsyncConnection) -> bool:
 
 def _raise_outage(error: BaseException | None) -> None:
     """Also checks the causes of the error, because a handler may have wrapped the original one."""
-    cause = error
-    while cause is not None:
+    for cause in causes(error):
         if isinstance(cause, psycopg.OperationalError | psycopg.InternalError) and _is_outage(cause):
             raise translate(cause) from error
-        cause = cause.__cause__ or cause.__context__
 
 
 def _is_outage(error: psycopg.Error) -> bool:

@@ -18,12 +18,14 @@ from rota.sched.store.postgres.dead import DeadStatements
 from rota.sched.store.postgres.duties import DutyStatements
 from rota.sched.store.postgres.events import EventStatements
 from rota.sched.store.postgres.firing import FiringStatements
+from rota.sched.store.postgres.headroom import Headroom
 from rota.sched.store.postgres.health import HealthStatements
 from rota.sched.store.postgres.housekeeping import Housekeeping
 from rota.sched.store.postgres.link import AsyncLink, Link, connect_options, drive, drive_async
 from rota.sched.store.postgres.listening import Listening
 from rota.sched.store.postgres.members import MemberStatements
 from rota.sched.store.postgres.reading import ReadingStatements
+from rota.sched.store.postgres.seal import seal
 from rota.sched.store.postgres.session import BACKEND, pooled
 from rota.sched.store.postgres.working import WorkingStatements
 from rota.sched.store.protocol import PATIENCE
@@ -66,6 +68,7 @@ class PostgresStore(
         self.url = f"postgresql://{rest}"
         self._engine_url = f"postgresql+psycopg://{rest}"
         self.masked_url = f"{scheme}://{mask(url).partition('://')[2]}"
+        self._headroom = Headroom(self.link("headroom"))
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
         """A new synchronous connection, opened at first use. It gives up a transaction after `seconds`."""
@@ -93,6 +96,10 @@ class PostgresStore(
         sa.event.listen(engine.sync_engine, "connect", _check_for_pooler)
         sa.event.listen(engine.sync_engine, "handle_error", _discard_read_only)
         return engine
+
+    def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
+        """Keeps a handler from ending the transaction on `connection` (see `seal.py`)."""
+        return seal(connection, self._headroom)
 
     @staticmethod
     def run_on(connection: object, txn: Transaction[T]) -> T:
@@ -173,7 +180,8 @@ class PostgresStore(
         return upgrade_sql()
 
     def close(self) -> None:
-        """Does nothing: callers close the links and engines that they opened."""
+        """Closes the store's own connection, if it has one. Callers close the links and engines that they opened."""
+        self._headroom.close()
 
 
 def _check(url: str, driver_url: str) -> None:

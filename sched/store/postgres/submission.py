@@ -143,7 +143,15 @@ _OF_KEY = "where scope = %s and key = %s"
 LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > clock_timestamp() for update"
 FREE_KEY = f"update rota.key set until = '-infinity' {_OF_KEY}"
 HAS_FUTURE = """
-select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s)
+select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s),
+  current_setting('transaction_isolation') <> 'read committed'
+    and has_table_privilege('rota.job', 'update') and has_table_privilege('rota.run', 'update')
+"""
+# In the old snapshot of a caller's transaction, a job that has ended seems alive. This raises a serialization failure then. It needs
+# the grants of a worker.
+STILL_ALIVE = """
+select (select count(*) from (select from rota.job where id = %(id)s for key share) j),
+  (select count(*) from (select from rota.run where job_id = %(id)s for key share) r)
 """
 
 # If a submit is repeated after its first try succeeded, a scheduler may have claimed the job in between. This deletes the
@@ -259,7 +267,9 @@ class SubmissionStatements(AccessStatements):
 
     @staticmethod
     def has_future(job_id: str) -> Steps[bool]:
-        ((found,),) = yield Query(HAS_FUTURE, {"id": job_id})
+        ((found, old_snapshot),) = yield Query(HAS_FUTURE, {"id": job_id})
+        if found and old_snapshot:
+            yield Query(STILL_ALIVE, {"id": job_id})
         return bool(found)
 
     @staticmethod

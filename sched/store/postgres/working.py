@@ -36,6 +36,14 @@ if TYPE_CHECKING:
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
+_FREE = """exists (select from rota.run o where (o.job_id, o.scheduled_for) >= (r.job_id, r.scheduled_for)
+    and (o.job_id, o.scheduled_for) <= (r.job_id, r.scheduled_for) for update skip locked)"""
+"""Locks run `r`, and is false if another transaction has locked it.
+
+A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
+"""
+_MAY_END = f"(%(waits)s or {_FREE})"
+
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
@@ -46,6 +54,7 @@ took as (
     and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
     and (r.expires_at is null or r.expires_at > clock_timestamp())
     and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
+    and {_FREE}
   returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
@@ -70,7 +79,7 @@ left join rota.member m on m.id = r.owner
 EXPIRE = f"""
 with gone as (
   delete from rota.run r using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
-  where {SAME_RUN} and r.state <> 'running' and r.expires_at <= clock_timestamp() returning r.*
+  where {SAME_RUN} and r.state <> 'running' and r.expires_at <= clock_timestamp() and {_FREE} returning r.*
 )
 insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
 select {PAST}, clock_timestamp(), 'expired', 'expired: it could not begin within ' || round(extract(epoch from
@@ -86,7 +95,7 @@ with x as materialized (
   from {_REFS} m(id, tick, dispatch)
   join rota.run r on {SAME_RUN.replace("x.", "m.")} and r.dispatch = m.dispatch
   where r.state in ('waiting', 'retrying')
-  order by r.job_id, r.scheduled_for for update of r
+  for update of r skip locked
 ),
 marked as (
   update rota.run r set unknown_since = clock_timestamp() from x
@@ -114,7 +123,7 @@ with gone as (
   using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[],
     %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[])
     with ordinality x(id, tick, xfence, outcome, reason, result, error, n)
-  where {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+  where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   returning r.*, x.outcome, x.reason, x.result, x.error, x.n
 ),
 past as (
@@ -146,7 +155,7 @@ from (
     select from rota.run r join rota.limits l on {covers("r")} where {SAME_RUN.replace("x.", "y.")})) as again
   from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(errors)s::jsonb[],
     %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
-where {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   and not r.cancel_requested
 returning x.n, r.limits
 """
@@ -157,7 +166,13 @@ update rota.run r set
   progress = case x.kind when 'progress' then x.value || jsonb_build_object('at', {tick("clock_timestamp()")}) else r.progress end
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(results)s::jsonb[])
   with ordinality x(id, tick, xfence, kind, value, n)
-where {SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
+where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
+"""
+
+PARDON = f"""
+update rota.run r set losses = r.losses - 1
+from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[]) x(id, tick, xfence)
+where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
 """
 
 # This updates only today's table, because older days may have been exported already. Repeating it adds no second error.
@@ -177,6 +192,7 @@ _STATEMENTS = {
     **dict.fromkeys(("retry", "snooze", "release"), RETURN),
     **dict.fromkeys(("checkpoint", "progress"), KEEP),
     "completed": APPEND,
+    "pardon": PARDON,
 }
 
 OWNED = f"""
@@ -246,6 +262,9 @@ def _refuse(
     refused, late = yield from _standings([key for key, _ in refs])
     expired = (yield Query(EXPIRE, _keys(late))) if late else []
     refused |= dict.fromkeys(late, Standing(None))
+    refused |= {
+        key: refused[key]._replace(locked=True) for key, dispatch in refs if _could_begin(refused[key], dispatch)
+    }
     unknown = [ref for ref in refs if handlers is not None and _is_unknown(refused[ref[0]], handlers)]
     rows = (yield Query(UNKNOWN, {**_refs(unknown), "after": unknown_after})) if unknown else []
     deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in rows]
@@ -253,6 +272,15 @@ def _refuse(
     refused |= {key: refused[key]._replace(seconds=max(pause, refused[key].seconds)) for key, _ in unknown}
     refused |= {death.key: Standing(None) for death in deaths}
     return Begins(begun, refused, len(expired), deaths)
+
+
+def _could_begin(run: Standing, dispatch: int) -> bool:
+    return run.state == "waiting" and run.dispatch == dispatch
+
+
+def _could_end(run: Standing, end: End) -> bool:
+    stopped = run.cancel_requested and _STATEMENTS[end.kind] is RETURN
+    return run.state == "running" and run.fence == end.fence and not stopped
 
 
 def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
@@ -264,19 +292,23 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     for end in sorted(ends, key=lambda end: end.key):  # the order in which rows are locked
         batches[_STATEMENTS[end.kind]].append(end)
     yield from _append([end for end in batches.pop(APPEND, ()) if any(end[3:6])])
-    missing: set[RunKey] = set()
+    if pardons := batches.pop(PARDON, None):
+        yield Query(PARDON, _ends(pardons))
+    missing: dict[RunKey, End] = {}
     # FINISH comes last. If a deadlock repeats another statement, no run has already ended without the worker's knowledge.
     for statement in sorted(batches, key=lambda each: each is FINISH):
         batch = batches[statement]
         rows = yield Query(statement, _ends(batch))
         if len(rows) < len(batch):
-            missing |= {end.key for end in batch} - {batch[row[0] - 1].key for row in rows}
+            stored = {batch[row[0] - 1].key for row in rows}
+            missing |= {end.key: end for end in batch if end.key not in stored}
         limits = "".join(each or "" for _, each in rows)
         if JOB in limits:  # a schedule may wait for this
             yield Query(f"notify {WAKE_CHANNEL}")
         elif limits:
             yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
-    return (yield from _standings(sorted(missing)))[0] if missing else {}
+    refused = (yield from _standings(sorted(missing)))[0] if missing else {}
+    return {key: run._replace(locked=_could_end(run, missing[key])) for key, run in refused.items()}
 
 
 def _append(late: list[End]) -> Steps[None]:
@@ -302,7 +334,7 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
-    keys, fences, kinds, reasons, results, errors, seconds, redispatch, _ = zip(*ends, strict=True)
+    keys, fences, kinds, reasons, results, errors, seconds, redispatch, _, waits = zip(*ends, strict=True)
     return {
         **_keys(keys),
         "fences": array(fences),
@@ -312,4 +344,5 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "errors": sparse(errors),
         "seconds": array(seconds),
         "redispatch": array(redispatch),
+        "waits": any(waits),
     }

@@ -11,6 +11,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.model.ledger import Run
 from rota.sched.store.base import BaseStore
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.primary import Delete, locking, portions
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Event
 
@@ -26,9 +27,6 @@ CLOCKS = {
 }
 """The statement that reads the clock of each server. SQLite has no server, so its clock is that of this host."""
 
-MOST_KEYS = 250
-"""The most keys in one statement. SQLite limits the number of parameters."""
-
 # Frequent statements are built once, because that takes SQLAlchemy longer than the database needs to run them.
 _ALIVE = sa.select(t.member.c.id).where(t.member.c.id == sa.bindparam("member"), t.member.c.state == "live")
 _CHECK_LIVE = _ALIVE.with_for_update(read=True)
@@ -41,9 +39,11 @@ _IN_KEYS = sa.and_(
     t.run.c.scheduled_for.between(sa.bindparam("first"), sa.bindparam("last")),
     sa.tuple_(t.run.c.job_id, t.run.c.scheduled_for).in_(sa.bindparam("keys", expanding=True)),
 )
-_LOCK_KEYS = _RUNS.where(_IN_KEYS).with_for_update()
+_LOCK_KEYS = locking(_RUNS.where(_IN_KEYS), t.run)
+_LOCK_FREE_KEYS = locking(_RUNS.where(_IN_KEYS), t.run, skip_locked=True)
+_READ_KEYS = _RUNS.where(_IN_KEYS)
 _KNOWN_KEYS = sa.select(*t.RUN[:2]).where(_IN_KEYS)
-_FORGET = sa.delete(t.run).where(_IN_KEYS)
+_FORGET = Delete(t.run).where(_IN_KEYS)
 _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)
 
@@ -76,9 +76,26 @@ class Base(BaseStore):
             raise Superseded(f"member {member} was declared dead: it must join again")
 
     @staticmethod
-    def lock_runs(*where: Any) -> Steps[list[Run]]:
-        """Locks the selected runs, in the order of their keys."""
-        return [Run(*row) for row in (yield Query(_RUNS.where(*where).with_for_update()))]
+    def lock_runs(*where: Any, job: str | None = None) -> Steps[list[Run]]:
+        """Locks the selected runs, of all jobs or of one, in the order of their keys."""
+        runs = _RUNS.where(*where)
+        locked = runs.with_for_update() if job is None else locking(runs.where(t.run.c.job_id == job), t.run)
+        return [Run(*row) for row in (yield Query(locked))]
+
+    @staticmethod
+    def lock_free_runs(*where: Any) -> Steps[list[Run]]:
+        """Like `lock_runs`, but skips locked runs.
+
+        A user's transaction can lock a run for as long as it likes (`on_conflict`), and must not hold up the others.
+        """
+        return [Run(*row) for row in (yield Query(_RUNS.where(*where).with_for_update(skip_locked=True)))]
+
+    @staticmethod
+    def free_runs_of(keys: Collection[RunKey]) -> Steps[tuple[dict[RunKey, Run], dict[RunKey, Run]]]:
+        """Like `runs_of`, but does not wait. Returns the runs that it has locked, and those that another transaction has locked."""
+        free = {run.key: run for row in (yield from _by_keys(_LOCK_FREE_KEYS, keys)) if (run := Run(*row))}
+        others = yield from _by_keys(_READ_KEYS, [key for key in keys if key not in free])
+        return free, {run.key: run for row in others if (run := Run(*row))}
 
     @staticmethod
     def runs_of(keys: Collection[RunKey]) -> Steps[dict[RunKey, Run]]:
@@ -117,8 +134,8 @@ class Base(BaseStore):
 
 def _by_keys(statement: sa.Executable, keys: Iterable[tuple[str, str]]) -> Steps[list[Any]]:
     """Runs a statement for the runs with these keys, in the order of the keys."""
-    keys, rows = sorted(keys), []
-    for some in (keys[n : n + MOST_KEYS] for n in range(0, len(keys), MOST_KEYS)):
+    rows = []
+    for some in portions(keys):
         jobs, ticks = zip(*some, strict=True)
         rows += yield Query(statement, {"keys": some, "jobs": jobs, "first": min(ticks), "last": max(ticks)})
     return rows

@@ -14,9 +14,11 @@ from rota.sched.model.job import FORMER, FORMER_SECONDS, KEY_SECONDS, JobRef, re
 from rota.sched.model.ledger import claimed, never_ran, shifted
 from rota.sched.model.planning import first_due
 from rota.sched.store.changing import Paused, StoredJob
-from rota.sched.store.keys import take_key
+from rota.sched.store.keys import Keys, take_key
+from rota.sched.store.sql import gaps
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.names import Names
+from rota.sched.store.sql.primary import Delete, locking, portions
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -36,18 +38,21 @@ class Jobs(Names):
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Steps[list[JobRef | Refused]]:
         """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored."""
-        del own_transaction  # nothing has to know: schedulers find new jobs by themselves
+        keys: Keys = self
+        if not own_transaction and self.dialect in gaps.DIALECTS:
+            keys = gaps.LatestKeys(self)
+            yield from gaps.reserve_keys({key for job in jobs if (key := _key(job))})
         if all(job.on_conflict == "refuse" for job in jobs):
             return (yield from self._submit(jobs, repeated=repeated))
         answers: list[JobRef | Refused] = []
         for job in jobs:  # one by one, because a job can replace an earlier one of the batch
-            answers += [(yield from self._take_key(job, repeated=repeated))]
+            answers += [(yield from self._take_key(keys, job, repeated=repeated))]
         return answers
 
-    def _take_key(self, job: NewJob, *, repeated: bool) -> Steps[JobRef | Refused]:
+    def _take_key(self, keys: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | Refused]:
         """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
         while True:
-            taken = yield from take_key(self, job, repeated=repeated)
+            taken = yield from take_key(keys, job, repeated=repeated)
             if taken is not None:
                 return taken
             (answer,) = yield from self._submit([job], repeated=repeated)
@@ -90,13 +95,18 @@ class Jobs(Names):
     def _known(
         jobs: Sequence[NewJob], now: str, *, repeated: bool
     ) -> Steps[tuple[dict[str, Any], dict[str, Any], set[str]]]:
-        """Finds the jobs that already use the keys, names and ids of new ones, as (job id, request, submitter)."""
+        """Finds the jobs that already use the keys, names and ids of new ones, as (job id, request, submitter).
+
+        Deletes those of the keys that have expired.
+        """
         keys, names = [key for job in jobs if (key := _key(job))], [job.name for job in jobs if job.name]
         ids = [job.id for job in jobs]
         by_key: dict[str, Any] = {}
-        if keys:
-            rows = yield Query(sa.select(t.key).where(t.key.c.id.in_(keys)).with_for_update())
-            by_key = {row.id: (row.job_id, row.request, None) for row in rows if row.until >= now}
+        for some in portions(keys):
+            rows = yield Query(locking(sa.select(t.key).where(t.key.c.id.in_(some)), t.key))
+            by_key |= {row.id: (row.job_id, row.request, None) for row in rows if row.until >= now}
+            if expired := [row.id for row in rows if row.until < now]:
+                yield Query(Delete(t.key).where(t.key.c.id.in_(expired)))
         by_name: dict[str, Any] = {}
         if names:
             j = t.job.c
@@ -108,7 +118,7 @@ class Jobs(Names):
 
     @staticmethod
     def _remember(jobs: Sequence[NewJob], new: set[str], now: str) -> Steps[None]:
-        """Stores the idempotency keys of new jobs, in place of expired ones."""
+        """Stores the idempotency keys of new jobs."""
         until = shifted(now, KEY_SECONDS)
         rows = [
             {"id": key, "job_id": job.id, "request": job.request, "until": until}
@@ -116,8 +126,6 @@ class Jobs(Names):
             if job.id in new and (key := _key(job))
         ]
         if rows:
-            expired = (t.key.c.id.in_([row["id"] for row in rows]), t.key.c.until < now)
-            yield Query(sa.delete(t.key).where(*expired))
             yield Query(sa.insert(t.key), rows)
 
     @staticmethod
@@ -160,32 +168,35 @@ class Jobs(Names):
     # The statements for `carry_out`.
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        now, gone = (yield from self.now()), []
-        if tick is None:
-            rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
-            gone = [never_ran(row, "cancelled", change.why, now) for row in rows]
-            yield from self.end_jobs([job_id], now)
-            yield from self.add(gone)
+        now = yield from self.now()
+        job = tick is None and (yield from self.cancel_job(job_id, change.why, now))
         runs, asked, running = yield from self.cancel_runs(job_id, change.why, now, tick, running=change.running)
-        return Cancelled(bool(gone), runs, asked, running)
+        return Cancelled(job, runs, asked, running)
+
+    def cancel_job(self, job_id: str, why: str, now: str) -> Steps[bool]:
+        """Cancels the future of a job. Returns whether it had one."""
+        rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
+        yield from self.end_jobs([job_id], now)
+        yield from self.add([never_ran(row, "cancelled", why, now) for row in rows])
+        return bool(rows)
 
     @staticmethod
     def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
         """Deletes jobs. Keeps their names, so that people can still find them."""
         j, until = t.job.c, shifted(now, FORMER_SECONDS)
         named = yield Query(sa.select(j.name, j.id).where(j.id.in_(ids), j.name.is_not(None)))
-        yield Query(sa.delete(t.job).where(j.id.in_(ids)))
+        yield Query(Delete(t.job).where(j.id.in_(ids)))
         rows = [{"id": t.key_id(name, FORMER), "job_id": id_, "request": "", "until": until} for name, id_ in named]
         if rows:
-            yield Query(sa.delete(t.key).where(t.key.c.id.in_([row["id"] for row in rows])))
+            yield Query(Delete(t.key).where(t.key.c.id.in_([row["id"] for row in rows])))
             yield Query(sa.insert(t.key), rows)
 
     def cancel_runs(
         self, job_id: str, why: str, now: str, tick: str | None = None, *, running: bool
     ) -> Steps[tuple[int, int, int]]:
         """Cancels live runs of a job. Returns the numbers of ended runs, of stop requests, and of runs that are still running."""
-        where = [t.run.c.job_id == job_id, t.run.c.ended_at.is_(None)]
-        runs = yield from self.lock_runs(*where, *([] if tick is None else [t.run.c.scheduled_for == tick]))
+        which = [] if tick is None else [t.run.c.scheduled_for == tick]
+        runs = yield from self.lock_runs(t.run.c.ended_at.is_(None), *which, job=job_id)
         after = [run.cancelled(why, now, running=running) for run in runs]
         yield from self.write(run for run, old in zip(after, runs, strict=True) if run != old)
         busy = sum(run.live for run in after)

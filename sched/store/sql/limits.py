@@ -57,7 +57,7 @@ class Limits(Base):
         live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
         yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
         limits, now = (yield from self.known_limits()), (yield from self.now())
-        runs = yield from self.lock_runs(_r.state.in_(("waiting", "running", "retrying")), _r.ready_at.is_(None))
+        runs = yield from self.lock_free_runs(_r.state.in_(("waiting", "running", "retrying")), _r.ready_at.is_(None))
         outside_ = [run for run in runs if outside(limits.values(), run, name)]
         yield from self.write(run.withdrawn(now) for run in outside_ if run.state != "running")
         # Running runs continue, but count from now on.
@@ -72,9 +72,12 @@ class Limits(Base):
 
     @staticmethod
     def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
-        yield Query(sa.select(t.job.c.id).where(t.job.c.id.in_(ids)).order_by(t.job.c.id).with_for_update())
+        jobs = sa.select(t.job.c.id).where(t.job.c.id.in_(ids))
+        locked = {job_id for (job_id,) in (yield Query(jobs))} - {
+            job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
+        }
         busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, _r.state == "retrying"))
-        return {*ids} - {job_id for (job_id,) in (yield Query(busy))}
+        return {*ids} - locked - {job_id for (job_id,) in (yield Query(busy))}
 
     @staticmethod
     def ahead(limits: str, due_at: str, most: int) -> Steps[int]:

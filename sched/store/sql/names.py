@@ -15,6 +15,7 @@ from rota.sched.model.job import FORMER
 from rota.sched.model.ledger import shifted
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
 from rota.sched.store.limiting import announce_limits
+from rota.sched.store.sql import gaps
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import Limits
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -32,12 +33,14 @@ CAP = 20_000
 class Names(Limits):
     """Handlers, queues and rights."""
 
-    @staticmethod
-    def add_queues(names: Collection[str]) -> Steps[None]:
+    def add_queues(self, names: Collection[str]) -> Steps[None]:
         """Creates queues that do not exist yet."""
         known = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.name.in_(names))))}
-        if new := sorted({*names} - known):
-            yield Query(sa.insert(t.queue), [{"name": name, "paused": False, "cap": CAP} for name in new])
+        new = [{"name": name, "paused": False, "cap": CAP} for name in sorted({*names} - known)]
+        if new and self.dialect in gaps.DIALECTS:  # the snapshot of a caller's transaction may lack a queue
+            yield from gaps.insert_missing(t.queue, new)
+        elif new:
+            yield Query(sa.insert(t.queue), new)
 
     @transaction()
     def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:

@@ -28,6 +28,7 @@ from rota.sched.model.run import Begins, End, Standing
 from rota.sched.store.limiting import next_turns
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.jobs import Jobs
+from rota.sched.store.sql.primary import Delete, portions
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed, Fired
 
@@ -53,7 +54,7 @@ _DUE_SCHEDULES = _DUE.where(_j.recurring, _j.queue.in_(sa.bindparam("queues", ex
 )
 _READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
-_CLAIMED = sa.delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
+_CLAIMED = Delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
 _LIVE = sa.select(_r.job_id).where(_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
 _ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id)
 _FREE = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
@@ -131,7 +132,8 @@ class Ledger(Jobs):
         rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
         if not rows:
             return []
-        yield Query(_CLAIMED, {"ids": [row.id for row in rows]})
+        for ids in portions(row.id for row in rows):
+            yield Query(_CLAIMED, {"ids": ids})
         return (yield from self.add([claimed(row, row.scheduled_for, row.next_run_at, now) for row in rows]))
 
     @staticmethod
@@ -246,7 +248,7 @@ class Ledger(Jobs):
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
         yield from self.apply(plan, None)
         due = {rfc3339(tick): rfc3339(at) for tick, at in ready.items()}
-        runs = yield from self.lock_runs(t.run.c.job_id == job_id, t.run.c.scheduled_for.in_(due))
+        runs = yield from self.lock_runs(t.run.c.scheduled_for.in_(due), job=job_id)
         yield from self.write(
             run._replace(
                 ready_at=due[run.scheduled_for] if run.state == "waiting" else None,
@@ -268,7 +270,7 @@ class Ledger(Jobs):
     ) -> Steps[Begins]:
         """Begins runs under their dispatch numbers, if the worker has their handler."""
         yield from self.check_live(member)
-        runs = yield from self.runs_of([key for key, _ in refs])
+        runs, locked = yield from self.free_runs_of([key for key, _ in refs])
         now = yield from self.now()
         ready, late, unknown = [], [], []
         for key, dispatch in refs:
@@ -289,7 +291,8 @@ class Ledger(Jobs):
         yield from self.write([*begun, *late, *missing])
         runs |= {run.key: run for run in (*begun, *late, *missing)}
         taken = {run.key for run in begun}
-        refused = yield from self._standings([key for key, _ in refs if key not in taken], runs, now)
+        refused = yield from self._standings([key for key, _ in refs if key not in taken], runs | locked, now)
+        refused |= {key: refused[key]._replace(locked=True) for key in locked}
         pause = pause_without_handler(unknown_after)
         for run, _ in unknown:
             if refused[run.key].state is not None:
@@ -315,7 +318,11 @@ class Ledger(Jobs):
         return (yield from self._settle(ends))
 
     def _settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
-        runs, refused = (yield from self.runs_of({end.key for end in ends})), []
+        keys, refused = {end.key for end in ends}, []
+        if any(end.waits for end in ends):
+            runs, locked = (yield from self.runs_of(keys)), dict[RunKey, Run]()
+        else:
+            runs, locked = yield from self.free_runs_of(keys)
         if any(end.kind in {"retry", "snooze"} for end in ends):
             limits = (yield from self.known_limits()).values()
             ends = [with_limits(end, runs.get(end.key), limits) for end in ends]
@@ -324,10 +331,11 @@ class Ledger(Jobs):
             after = runs[end.key].settled(end, now) if end.key in runs else None
             if after is not None:
                 runs[end.key] = after
-            elif end.kind != "completed":
+            elif end.kind not in {"completed", "pardon"}:
                 refused.append(end.key)
         yield from self.write(run for key, run in runs.items() if run is not before[key])
-        return (yield from self._standings(refused, runs, now))
+        standings = yield from self._standings([*refused, *locked], runs | locked, now)
+        return standings | {key: standings[key]._replace(locked=True) for key in locked}
 
     @transaction()
     def compare(
@@ -338,7 +346,8 @@ class Ledger(Jobs):
         progress: Sequence[End] = (),
     ) -> Steps[set[tuple[RunKey, int]]]:
         """Compares the worker's runs with the store's, and stores progress. Returns the held runs that should be cancelled."""
-        runs = yield from self.runs_of({*doubtful, *(key for key, _ in held)})
+        free, locked = yield from self.free_runs_of({*doubtful, *(key for key, _ in held)})
+        runs = free | locked
         owned = {
             (key, run.fence or 0): run for key, run in runs.items() if run.state == "running" and run.owner == member
         }
@@ -361,7 +370,7 @@ class Ledger(Jobs):
     @transaction()
     def redispatch(self, refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
         """Publishes the runs of dead-lettered messages again. Returns their number. `refs` are (key, dispatch number)."""
-        runs, now = (yield from self.runs_of({key for key, _ in refs})), (yield from self.now())
+        (runs, _), now = (yield from self.free_runs_of({key for key, _ in refs})), (yield from self.now())
         lost = [run for key, number in refs if (run := runs.get(key)) and run.idle and run.dispatch == number]
         yield from self.write(run.published_again("given up", now) for run in lost)
         return len(lost)

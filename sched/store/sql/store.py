@@ -15,17 +15,19 @@ from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.borrowed import run_on, run_on_async
 from rota.sched.store.sql.link import AsyncLink, Link, drive, is_outage, note_writers, translate, translated
 from rota.sched.store.sql.reading import Reading
+from rota.sched.store.sql.seal import seal
 from rota.sched.store.sql.waits import limit_connecting
 from rota.sched.store.transaction import Query, Steps, transaction
 from sqlalchemy import exc
-from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, create_async_engine
-from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 from sqlalchemy.schema import CreateIndex, CreateTable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
 
     from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
@@ -129,7 +131,7 @@ class SqlStore(Reading):
     def engine(self, purpose: str, size: int) -> sa.Engine:
         """A pool of `size` connections for the transactions of handlers."""
         del purpose
-        engine = self._prepared(self._create(sa.create_engine, 0, self.engine_options(size)))
+        engine = self._prepared(self._create(sa.create_engine, 0, self._pool(size)))
         if self.dialect == "sqlite":
             note_writers(engine)
         return engine
@@ -137,9 +139,15 @@ class SqlStore(Reading):
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
         """The asyncio twin of `engine`."""
         del purpose
-        engine = self._create(create_async_engine, 1, self.engine_options(size))
+        engine = self._create(create_async_engine, 1, self._pool(size))
         self._prepared(engine.sync_engine)
         return engine
+
+    def _pool(self, size: int) -> dict[str, Any]:
+        options = self.engine_options(size)
+        if self.dialect == "sqlite":  # the seal sees a statement only when SQLite prepares it
+            options["connect_args"] = {**options.get("connect_args", {}), "cached_statements": 0}
+        return options
 
     def _driver(self, which: int) -> sa.URL:
         """The URL with a driver, unless it names one."""
@@ -186,20 +194,17 @@ class SqlStore(Reading):
     @staticmethod
     def run_on(connection: object, txn: Transaction[T]) -> T:
         """Runs a transaction inside the caller's open transaction, and commits nothing."""
-        if isinstance(connection, Session | scoped_session):
-            connection = connection.connection()
-        if not isinstance(connection, sa.Connection):
-            raise _wrong(connection, "Connection or Session")
-        with translated(), connection.begin_nested():
-            return drive(connection, txn.steps())
+        return run_on(connection, txn)
 
-    async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
+    @staticmethod
+    async def arun_on(connection: object, txn: Transaction[T]) -> T:
         """The asyncio twin of `run_on`."""
-        if isinstance(connection, AsyncSession):
-            connection = await connection.connection()
-        if not isinstance(connection, AsyncConnection):
-            raise _wrong(connection, "AsyncConnection or AsyncSession")
-        return await connection.run_sync(self.run_on, txn)
+        return await run_on_async(connection, txn)
+
+    @staticmethod
+    def seal(connection: sa.Connection) -> AbstractContextManager[None]:
+        """Keeps a handler from ending the transaction on `connection` (see `seal.py`)."""
+        return seal(connection)
 
     @staticmethod
     def drive(connection: sa.Connection, txn: Transaction[T]) -> T:
@@ -216,14 +221,14 @@ class SqlStore(Reading):
         connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
     ) -> Iterator[None]:
         """Raises Unreachable if an error in the block was caused by an outage of the store."""
-        lost = connection is not None and connection.invalidated
+        del connection
         try:
             yield
         except exc.DBAPIError as raised:
             if is_outage(raised):
                 raise translate(raised) from raised
             raise
-        if isinstance(error, exc.DBAPIError) and (lost or is_outage(error)):
+        if isinstance(error, exc.DBAPIError) and is_outage(error):
             raise translate(error) from error
 
     # The schema.
@@ -273,11 +278,6 @@ def _first_rows() -> list[sa.Insert]:
         sa.insert(t.number).values(name="number", last=0),
         sa.insert(t.store).values(id=str(uuid.uuid4()), version=t.VERSION),
     ]
-
-
-def _wrong(connection: object, wanted: str) -> UsageError:
-    kind = type(connection)
-    return UsageError(f"connection is a {kind.__module__}.{kind.__qualname__}: give SQLAlchemy's {wanted}")
 
 
 def _begin(connection: sa.Connection) -> None:

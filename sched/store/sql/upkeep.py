@@ -13,6 +13,7 @@ from rota.sched.model.ledger import STEP_SECONDS, seconds_between, shifted
 from rota.sched.model.planning import retimed
 from rota.sched.store.overdue import Expecting, find_overdue
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.primary import Delete, portions
 from rota.sched.store.sql.runs import Ledger
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import ALWAYS_ON, Event, EventView, Swept
@@ -115,7 +116,7 @@ class Upkeep(Ledger):
     def _recover(self, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:
         """Moves the runs that need help."""
         m, counts, moved, deaths = t.member.c, Counter[str](), [], []
-        runs = yield from self.lock_runs(t.run.c.ended_at.is_(None))
+        runs = yield from self.lock_free_runs(t.run.c.ended_at.is_(None))
         rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so that no run has a newer worker
         members = {member: (state == "live", watermark) for member, state, watermark in rows}
         newest: defaultdict[str, str] = defaultdict(str)
@@ -219,7 +220,9 @@ class Upkeep(Ledger):
         old = sa.select(r.job_id, r.scheduled_for).where(r.ended_at < before, r.state != "dead").limit(PORTION)
         if gone := [(job_id, tick) for job_id, tick in (yield Query(old))]:
             yield from self.forget(gone)
-        yield Query(sa.delete(t.key).where(t.key.c.until < now))
+        expired = yield Query(sa.select(t.key.c.id).where(t.key.c.until < now).with_for_update(skip_locked=True))
+        for some in portions(key for (key,) in expired):
+            yield Query(Delete(t.key).where(t.key.c.id.in_(some)))
         yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
         yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
         return len(gone)
@@ -238,7 +241,7 @@ class Upkeep(Ledger):
     @transaction()
     def _forget_queues(self, names: Sequence[str]) -> Steps[list[str]]:
         gone = sorted({*names} & {*(yield from self._unused().steps())})
-        yield Query(sa.delete(t.queue).where(t.queue.c.name.in_(gone)))
+        yield Query(Delete(t.queue).where(t.queue.c.name.in_(gone)))
         return gone
 
     @transaction()

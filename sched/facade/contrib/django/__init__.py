@@ -61,7 +61,8 @@ def submit(
                 f"Django's database {using!r} does not use psycopg 3, so a job cannot be part of its transaction: "
                 "submit the job with rota.Client in transaction.on_commit(...)"
             )
-        return _client().submit(call, when, connection=connection, **options)
+        with connections[using].wrap_database_errors:  # as for Django's own statements
+            return _client().submit(call, when, connection=connection, **options)
 
 
 @cache

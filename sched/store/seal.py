@@ -1,0 +1,40 @@
+"""What the stores share to seal the transaction of a handler, so that only Rota can end it (`SqlConnections.seal`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import Refused
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    import sqlalchemy as sa
+
+
+def forbidden(what: str) -> Refused:
+    """The error for a handler that tries to end its transaction."""
+    return Refused(
+        f"{what} is forbidden inside ctx.transaction(), whose writes may commit only together with the run's completion: "
+        "the end of the block commits, and an exception rolls back. To undo only a part, use a savepoint or an ORM session"
+    )
+
+
+def causes(error: BaseException | None) -> Iterator[BaseException]:
+    """An error and those that caused it. A handler or a library may have wrapped the driver's error."""
+    seen: set[int] = set()
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        yield error
+        error = error.__cause__ or error.__context__
+
+
+def is_async(connection: sa.Connection) -> bool:
+    """Whether this is the synchronous side of an asyncio connection."""
+    return connection.dialect.is_async
+
+
+def with_driver(connection: sa.Connection, call: Callable[[Any], Any]) -> Any:
+    """Calls a function with the driver's connection. With an asyncio driver, awaits what it returns."""
+    dbapi: Any = connection.connection.dbapi_connection
+    return dbapi.run_async(call) if is_async(connection) else call(dbapi)

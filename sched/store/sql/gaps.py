@@ -1,0 +1,101 @@
+"""Submits in a caller's transaction in MariaDB or MySQL, whose default isolation is REPEATABLE READ.
+
+There, a plain read sees an old snapshot, and a locking read of a missing row or a range also locks the gaps around it. Those locks would
+stall other jobs, and make callers deadlock who have nothing in common. So these steps insert placeholders first: a locking read then
+finds a row, or stays between two. No other transaction ever sees a placeholder of a job or run.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol
+
+import sqlalchemy as sa
+from rota.sched.model.edits import Cancelled
+from rota.sched.store.keys import Keys
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.primary import locking
+from rota.sched.store.transaction import Query, Steps
+from sqlalchemy.dialects import mysql
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from rota.sched.base.ids import IdRange
+    from rota.sched.model.edits import Cancel
+    from rota.sched.model.job import NewJob
+
+DIALECTS = {"mysql", "mariadb"}
+_FIRST, _LAST = "0", "z"
+"""These sort before and after all ticks."""
+
+
+def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[None]:
+    """Inserts the rows that do not exist, with empty values in the other columns. Locks all of them, and no gap."""
+    empty = {c.name: c.type.python_type() for c in table.c if not c.nullable}
+    key = table.primary_key.columns[0]
+    yield Query(mysql.insert(table).on_duplicate_key_update({key.name: key}), [empty | row for row in rows])
+
+
+def reserve_keys(ids: Collection[str]) -> Steps[None]:
+    """Locks idempotency keys. A missing one gets a row that has expired."""
+    if ids:
+        yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
+
+
+class Jobs(Keys, Protocol):
+    """The statements of the store that `LatestKeys` builds on."""
+
+    def now(self) -> Steps[str]: ...
+    def cancel_job(self, job_id: str, why: str, now: str) -> Steps[bool]: ...
+    def cancel_runs(
+        self, job_id: str, why: str, now: str, tick: str | None, *, running: bool
+    ) -> Steps[tuple[int, int, int]]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class LatestKeys:
+    """The statements for `take_key`. They see the latest state of the job that has the key, which stays locked until the commit."""
+
+    store: Jobs
+
+    def lock_key(self, job: NewJob) -> Steps[str | None]:
+        return self.store.lock_key(job)
+
+    def free_key(self, job: NewJob) -> Steps[None]:
+        return self.store.free_key(job)
+
+    def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
+        return self.store.jobs_between(span)
+
+    @staticmethod
+    def has_future(job_id: str) -> Steps[bool]:
+        return (yield from _lock_job(job_id)) or bool((yield from _live_ticks(job_id)))
+
+    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        assert tick is None
+        now = yield from self.store.now()
+        job = (yield from _lock_job(job_id)) and (yield from self.store.cancel_job(job_id, change.why, now))
+        counts = [(0, 0, 0)]
+        for each in (yield from _live_ticks(job_id)):
+            counts += [(yield from self.store.cancel_runs(job_id, change.why, now, each, running=change.running))]
+        return Cancelled(job, *map(sum, zip(*counts, strict=True)))
+
+
+def _lock_job(job_id: str) -> Steps[bool]:
+    """Locks the row of a job. Returns whether it exists."""
+    yield from insert_missing(t.job, [{"id": job_id}])
+    return not (yield Query(sa.delete(t.job).where(t.job.c.id == job_id, t.job.c.created_at == "")))
+
+
+def _live_ticks(job_id: str) -> Steps[list[str]]:
+    """Locks the runs of a job. Returns the ticks of the live ones."""
+    r = t.run.c
+    yield from insert_missing(t.run, [{"job_id": job_id, "scheduled_for": each} for each in (_FIRST, _LAST)])
+    between = sa.select(r.scheduled_for, r.ended_at).where(
+        r.job_id == job_id, r.scheduled_for > _FIRST, r.scheduled_for < _LAST
+    )
+    rows = yield Query(locking(between, t.run))
+    for each in (_FIRST, _LAST):
+        yield Query(sa.delete(t.run).where(r.job_id == job_id, r.scheduled_for == each))
+    return [tick for tick, ended_at in rows if ended_at is None]

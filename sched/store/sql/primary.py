@@ -1,0 +1,53 @@
+"""Statements that find their rows by primary key, and touch no others.
+
+MariaDB and MySQL prefer to scan a small table. A scan that locks waits for each locked row on its way, such as the new job of a
+user's open transaction.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import sqlalchemy as sa
+from sqlalchemy.ext.compiler import compiles
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from sqlalchemy.sql.compiler import SQLCompiler
+
+S = TypeVar("S", bound=sa.Select[Any])
+
+MOST_KEYS = 250
+"""The most keys in one statement. SQLite limits the number of parameters, and MariaDB turns a long list into a join."""
+_HINT = "FORCE INDEX (PRIMARY)"
+
+
+def portions(keys: Iterable[Any]) -> list[list[Any]]:
+    """Keys in order, as many for each statement as it can take."""
+    every = sorted(keys)
+    return [every[n : n + MOST_KEYS] for n in range(0, len(every), MOST_KEYS)]
+
+
+def locking(select: S, table: sa.Table, *, skip_locked: bool = False) -> S:
+    """The select with FOR UPDATE."""
+    return (
+        select.with_hint(table, _HINT, "mysql")
+        .with_hint(table, _HINT, "mariadb")
+        .with_for_update(skip_locked=skip_locked)
+    )
+
+
+class Delete(sa.Delete):
+    """A DELETE whose conditions name the primary key."""
+
+    inherit_cache = True
+
+
+@compiles(Delete, "mysql", "mariadb")
+def _delete(element: Delete, compiler: SQLCompiler, **options: Any) -> str:
+    """DELETE takes no FORCE INDEX. MariaDB prefers any index to a scan if updates have to be safe, and MySQL has a hint."""
+    text: str = compiler.visit_delete(element, **options)  # type: ignore[no-untyped-call]
+    if getattr(compiler.dialect, "is_mariadb", False):
+        return f"SET STATEMENT sql_safe_updates = 1 FOR {text}"
+    return f"DELETE /*+ INDEX({compiler.preparer.format_table(element.table)} PRIMARY) */{text.removeprefix('DELETE')}"

@@ -1,0 +1,52 @@
+"""Fixtures for tests that users' own connections bring to each store."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import pytest
+import sqlalchemy as sa
+from rota.sched.store.conformance import House
+from rota.sched.store.conformance.sql import SqlTestbed
+
+from tests.sql_servers import engine_of
+
+POSTGRES, MARIADB = (pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "mariadb"))
+
+
+def on(*stores):
+    """Runs a test with a `place` on each of these stores."""
+    return pytest.mark.parametrize("place", stores, indirect=True)
+
+
+on_servers, on_every_store = on(POSTGRES, MARIADB), on(POSTGRES, MARIADB, "sqlite")
+
+
+class Place:
+    """An empty store with a table `charge` of the user beside it."""
+
+    def __init__(self, house, url):
+        self.house, self.store, self.url = house, house.store, url
+        self.engine = engine_of(url)
+        self.sql("drop table if exists charge")
+        self.sql("create table charge (id integer primary key, cents integer)")
+
+    def sql(self, text):
+        with self.engine.begin() as connection:
+            result = connection.execute(sa.text(text))
+            return result.scalars().all() if result.returns_rows else None
+
+    def charges(self):
+        return self.sql("select id from charge order by id")
+
+
+@pytest.fixture
+def place(request, tmp_path):
+    if request.param == "postgres":
+        yield Place(request.getfixturevalue("house"), request.getfixturevalue("store_url"))
+        return
+    url = request.getfixturevalue("mariadb_url") if request.param == "mariadb" else f"sqlite:///{tmp_path}/jobs.db"
+    with closing(SqlTestbed(url)) as bed:
+        bed.empty()
+        with closing(House(bed)) as house:
+            yield Place(house, url)

@@ -1,0 +1,222 @@
+"""On every store, a submit in the caller's transaction exists if and only if that commits, and holds up nobody else."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from rota import App, AsyncClient, Client, Submission, after
+from rota.sched.base.errors import Conflict, UsageError
+from rota.sched.base.ids import RunKey
+from rota.sched.model.run import End
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session
+
+from tests.sql_servers import engine_of
+from tests.store.stores import MARIADB, POSTGRES, on, on_every_store, on_servers
+from tests.waiting import BOUND
+
+pytestmark = pytest.mark.xdist_group("borrowed")
+app = App("mail")
+INSERT = sa.text("insert into charge (id) values (:n)")
+
+
+@app.handler
+def send(n: int = 0) -> None: ...
+
+
+@pytest.fixture
+def client(place):
+    with closing(Client(place.store)) as client:
+        yield client
+
+
+@on_every_store
+def test_a_job_exists_if_and_only_if_the_transaction_commits(place, client):
+    with Session(place.engine) as session:
+        client.submit(send.call(), key="a", connection=session)
+        session.execute(INSERT, {"n": 1})
+        session.rollback()
+        assert (place.house.stored(), place.charges()) == (0, [])
+        client.submit(send.call(), key="a", connection=session)
+        session.commit()
+    assert place.house.stored() == 1
+
+
+@on_every_store
+async def test_so_does_the_job_of_an_async_session(place):
+    driver = {"postgresql": "psycopg", "sqlite": "aiosqlite"}.get(place.engine.name, "aiomysql")
+    engine = create_async_engine(place.engine.url.set(drivername=f"{place.engine.name}+{driver}"))
+    async with AsyncClient(place.store) as client, AsyncSession(engine) as session:
+        await client.submit(send.call(), connection=session)
+        await session.rollback()
+        assert place.house.stored() == 0
+        await client.submit(send.call(), connection=session)
+        await session.commit()
+    await engine.dispose()
+    assert place.house.stored() == 1
+
+
+@on_every_store
+def test_a_connection_in_autocommit_mode_is_refused(place, client):
+    with engine_of(place.url, isolation_level="AUTOCOMMIT").begin() as connection:  # noqa: SIM117
+        with pytest.raises(UsageError, match="autocommit"):
+            client.submit(send.call(), connection=connection)
+    assert place.house.stored() == 0
+
+
+@on_every_store
+def test_a_refused_batch_leaves_the_transaction_as_it_was(place, client):
+    client.submit(send.call(1), key="taken")
+    with place.engine.begin() as connection:
+        connection.execute(INSERT, {"n": 1})
+        with pytest.raises(Conflict):
+            client.submit_many([send.call(), Submission(send.call(2), key="taken")], connection=connection)
+        connection.execute(INSERT, {"n": 2})
+    assert (place.house.stored(), place.charges()) == (1, [1, 2])
+
+
+@on(POSTGRES)
+def test_a_serialization_failure_reaches_the_caller_as_its_own_statements_raise_it(place, client):
+    with psycopg.connect(place.url) as raw, engine_of(place.url, isolation_level="SERIALIZABLE").connect() as wrapped:
+        raw.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        raw.execute("select 1")
+        wrapped.execute(sa.text("select 1"))
+        client.submit(send.call(), key="a")
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            client.submit(send.call(), key="a", connection=raw)
+        with pytest.raises(sa.exc.OperationalError) as raised:
+            client.submit(send.call(), key="a", connection=wrapped)
+        assert isinstance(raised.value.orig, psycopg.errors.SerializationFailure)
+
+
+@on(POSTGRES)
+def test_an_old_snapshot_does_not_keep_a_job_that_has_ended(place, client):
+    """The caller would believe that a job follows its commit."""
+    first = client.submit(send.call(), key="a")
+    with psycopg.connect(place.url) as connection:
+        connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        assert client.submit(send.call(), key="a", on_conflict="keep", connection=connection).duplicate
+        connection.commit()
+        connection.execute("select 1")
+        client.cancel(first.id)
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            client.submit(send.call(), key="a", on_conflict="keep", connection=connection)
+
+
+@on_servers
+def test_the_lock_timeout_of_the_caller_reaches_it_as_the_driver_raised_it(place, client):
+    impatient = "set lock_timeout = 1" if place.engine.name == "postgresql" else "set innodb_lock_wait_timeout = 1"
+    with place.engine.connect() as one, place.engine.begin() as other:
+        client.submit(send.call(), key="a", connection=one)
+        other.execute(sa.text(impatient))
+        with pytest.raises(sa.exc.OperationalError, match=r"(?i)lock.*timeout"):
+            client.submit(send.call(), key="a", connection=other)
+        other.execute(INSERT, {"n": 1})
+    assert place.charges() == [1]
+
+
+@on(MARIADB)
+def test_a_submit_sees_what_has_happened_since_the_snapshot_of_its_transaction(place, client):
+    house, (scheduler, worker, *_) = place.house, place.house.started()
+    ended = client.submit(send.call(), key="ended")
+    with place.engine.begin() as connection:
+        connection.execute(sa.text("select * from charge"))
+        (begun,) = house.begin(worker, *house.claim(scheduler))
+        house.run(place.store.settle([End(begun.key, begun.fence, "succeeded")]))
+        claimed = client.submit(send.call(), key="claimed")
+        house.claim(scheduler)
+        kept = client.submit(send.call(), key="kept", queue="new")
+        again = {
+            key: client.submit(send.call(2), key=key, queue="new", on_conflict=how, connection=connection)
+            for key, how in (("ended", "keep"), ("kept", "keep"), ("claimed", "replace"))
+        }
+    assert (again["ended"].id != ended.id, again["kept"].id) == (True, kept.id)
+    assert (house.outcomes(claimed.id), house.outcomes(ended.id), house.stored()) == (["cancelled"], ["succeeded"], 3)
+    assert len(house.find("run")) == 1
+
+
+@on_servers
+@pytest.mark.parametrize("on_conflict", ["refuse", "keep", "replace"])
+def test_callers_with_different_keys_never_wait_for_each_other(place, client, on_conflict):
+    """In MySQL, locks on the gaps between keys made them deadlock."""
+    client.submit_many([Submission(send.call(), key=f"{n}") for n in range(0, 60, 3)])
+    place.house.claim(place.house.join(), 10)
+
+    def take_turns():
+        with place.engine.connect() as one, place.engine.connect() as other:
+            for n in range(0, 60, 5):
+                jobs = [Submission(send.call(), key=f"{key}", on_conflict=on_conflict) for key in range(n, n + 5)]
+                client.submit_many(jobs, connection=(one, other)[n % 2])
+            one.commit()
+            other.commit()
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(take_turns).result(BOUND)
+    assert place.house.stored() + len(place.house.find("run")) == 60
+
+
+def in_every_state(house, client, scheduler, worker, prefix):
+    """Submits a job with a key for each state. Returns the keys, the begun runs, and the dispatches of the waiting and retrying ones."""
+    keys = [f"{prefix} {state}" for state in ("ended", "running", "retrying", "waiting")]
+    ids = [client.submit(send.call(), key=key).id for key in keys]
+    dispatches = {each.job_id: each for each in house.claim(scheduler)}
+    ended, running, retrying = (house.begin(worker, dispatches[job])[0] for job in ids[:3])
+    ends = [End(ended.key, ended.fence, "succeeded"), End(retrying.key, retrying.fence, "retry")]
+    assert not house.run(house.store.settle(ends))
+    client.submit(send.call(), after("1h"), key=f"{prefix} later")
+    return [*keys, f"{prefix} later", f"{prefix} new"], running, [dispatches[job] for job in ids[2:]]
+
+
+@on_servers
+@pytest.mark.parametrize("on_conflict", ["refuse", "keep", "replace"])
+def test_an_open_transaction_holds_up_no_other_job(place, client, on_conflict):
+    house, store = place.house, place.store
+    scheduler, worker, lost = house.join(), house.join("worker"), house.join("worker")
+    keys, running, idle = in_every_state(house, client, scheduler, worker, "mine")
+
+    def submit_all(keys, connection):
+        jobs = [
+            Submission(send.call(), after("1h") if "later" in key else after(0), key=key, on_conflict=on_conflict)
+            for key in keys
+        ]
+        client.submit_many(
+            [*jobs, send.call()] if on_conflict != "refuse" else [jobs[-1], send.call()], connection=connection
+        )
+
+    def others():
+        theirs, _, _ = in_every_state(house, client, scheduler, lost, "theirs")
+        with place.engine.connect() as connection:
+            submit_all(theirs, connection)
+        client.submit_many([Submission(send.call(), key=f"{n}") for n in range(30)])
+        begun = house.begin(worker, *house.claim(scheduler), *idle)
+        assert len(begun) >= 30
+        held = {(run.key, run.fence) for run in (*begun, running)}
+        house.run(store.compare(worker, held, (), [End(*run, "progress", result="{}") for run in held]))
+        refused = house.run(store.settle([End(*run, "succeeded") for run in held]))
+        assert refused.keys() <= {running.key}
+        assert house.lose(scheduler, lost).requeued == 1
+        house.keep_house()
+        assert house.join("worker")
+
+    with ThreadPoolExecutor(1) as thread, place.engine.connect() as connection:
+        submit_all(keys, connection)
+        thread.submit(others).result(BOUND)
+
+
+@on_servers
+def test_a_locked_run_begins_and_ends_once_it_is_free(place):
+    house, table = place.house, "rota.run" if place.engine.name == "postgresql" else "rota_run"
+    scheduler, worker, _, running = house.started()
+    house.submit()
+    (waiting,) = house.claim(scheduler)
+    ends = [End(running.key, running.fence, "succeeded")]
+    with place.engine.connect() as connection:
+        connection.execute(sa.text(f"select 1 from {table} for update"))
+        assert house.begins(worker, waiting).refused[RunKey(*waiting[1:3])].locked
+        assert house.run(place.store.settle(ends))[running.key].locked
+    assert house.begin(worker, waiting)
+    assert not house.run(place.store.settle(ends))
