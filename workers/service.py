@@ -39,11 +39,13 @@ from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from rota.workers import loops
 from rota.workers.blocked import WorkerHeartbeat
-from rota.workers.context import Pools, RunContext
+from rota.workers.context import RunContext
 from rota.workers.executor import PATIENCE, Executor
 from rota.workers.forks import separate_forks
 from rota.workers.isolated import Isolated, until
+from rota.workers.pardon import pardon
 from rota.workers.pipeline import Pipeline
+from rota.workers.pools import Pools
 from rota.workers.prefetch import Prefetch
 
 if TYPE_CHECKING:
@@ -52,6 +54,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.app import App
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
+    from rota.sched.model.run import Begun
     from rota.sched.store.protocol import AsyncLink
 
 log = logging.getLogger(__name__)
@@ -122,6 +125,8 @@ class Worker:
         self._publisher = broker.publisher("rota worker publish")
         self._consumer = broker.consumer("rota worker consume", self._broker_up)
         self._cancel_requested = asyncio.Event()
+        self._cut_off: dict[int, list[Begun]] = {}
+        """The runs of earlier memberships that ended for want of a connection, until the store knows this."""
         self._code = 0
         self.abandoned = False
         """Whether handlers are still running that cannot be stopped."""
@@ -188,6 +193,7 @@ class Worker:
         """Runs one membership, until the process stops or a scheduler declares the member dead."""
         store, settings = self._store, self._settings
         member, trust = await join(store, self._begin_link, "worker", settings.lease)
+        await self._pardon()
         self._stats.rejoin()
         log.info("worker %s joined, queues %s", member, ", ".join(self._queues))
         context = partial(RunContext, pools=self._pools, trust=trust)
@@ -242,9 +248,27 @@ class Worker:
             ending.cancel()
             await asyncio.wait([ending])
             await asyncio.to_thread(heart.stop)
+            if heart.cut_off and pipeline.lost:
+                self._cut_off[member] = pipeline.lost
+                await self._pardon()
         for half in (beginning, ending):
             if not half.cancelled():
                 half.result()  # raises the error that ended it
+
+    async def _pardon(self) -> None:
+        """Tells the store which runs were lost only for want of a connection. After an outage, the next join tries again."""
+        for member, runs in list(self._cut_off.items()):
+            try:
+                await pardon(self._store, self._end_link, member, runs)
+            except Unreachable:
+                return
+            except RotaError as error:
+                log.warning("cannot take back the losses of worker %s: %s", member, error)
+            else:
+                log.warning(
+                    "worker %s could not reach the store, so its loss does not count for its %s runs", member, len(runs)
+                )
+            del self._cut_off[member]
 
     async def _compare_often(self, pipeline: Pipeline) -> None:
         """Compares the runs with the store at each heartbeat, and at once when a user cancels a run."""

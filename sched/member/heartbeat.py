@@ -130,6 +130,8 @@ class Heartbeat(threading.Thread):
         self._store_clock, self._host_clock = Watch(), Watch()
         self._bare = False
         """Whether the next heartbeat leaves out the metrics. Even on a full disk, there is room for a row that gets smaller."""
+        self._in_time = False
+        """Whether a heartbeat was sent while the lease was valid, and none has renewed it since."""
         self._answered = True
         """Whether the event loop has answered the last ping."""
         self._silent = 0.0
@@ -168,14 +170,20 @@ class Heartbeat(threading.Thread):
             figures = {**figures, "degraded": [*figures.get("degraded", ()), "stuck_loop"]}
         if self._bare:
             figures, self._bare = {}, False
-        sent = now()
+        sent, self._in_time = now(), self._in_time or self._trust.held
         at = self._link.run(self._store.beat(self._member, figures, watermark))
         if at is None:
             return False
         self._trust.renewed(sent)
+        self._in_time = self.cut_off  # the answer may have taken longer than a lease
         self._stats.stored(figures, at[:10])
         self._watch_clocks(at, sent)
         return True
+
+    @property
+    def cut_off(self) -> bool:
+        """Whether the lease has expired although this process sent its heartbeats in time. So it lacked a connection."""
+        return self._in_time and not self._trust.held
 
     def _watch_clocks(self, at: str, sent: float) -> None:
         """Logs jumps of the store's clock and of this host's clock.

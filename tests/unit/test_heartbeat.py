@@ -76,6 +76,21 @@ async def test_a_lease_starts_when_its_renewal_is_sent(clock):
     assert not trust.held
 
 
+@pytest.mark.parametrize(
+    ("frozen", "waits", "cut_off"), [(0, [20], True), (0, [20, 20], True), (20, [0], False), (0, [0], False)]
+)
+async def test_a_member_was_cut_off_if_it_sent_its_heartbeats_in_time(clock, frozen, waits, cut_off):
+    """A process that was frozen, or whose handler kept the GIL, is evidence against its runs."""
+    trust = Trust(10)
+    trust.renewed(clock.at)
+    heartbeat = a_heartbeat(trust, Stats(), None)
+    clock.at += frozen
+    for n, seconds in enumerate(waits, 1):
+        heartbeat._link.answers["beat"] = slow_answer(clock, seconds, None if n == len(waits) else "2026-11-30")
+        heartbeat.beat()
+    assert heartbeat.cut_off == cut_off
+
+
 async def test_a_clock_that_jumps_is_logged_once_with_the_size_of_the_jump(clock, monkeypatch, caplog):
     host = SimpleNamespace(at=1.8e9)
     monkeypatch.setattr(module.time, "time", lambda: host.at)

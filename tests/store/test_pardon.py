@@ -1,0 +1,26 @@
+"""On every store, a worker that only lacked a connection takes back the losses of its runs."""
+
+import pytest
+from rota.workers.pardon import pardon
+
+from tests.store.stores import on_every_store
+
+pytestmark = pytest.mark.xdist_group("pardon")
+
+
+@on_every_store
+@pytest.mark.parametrize(("real", "swept", "left"), [(0, False, 0), (0, True, 0), (1, True, 1), (2, True, 0)])
+async def test_the_loss_does_not_count(place, real, swept, left):
+    """A redrive revives a run that the sweep has declared poison, and that clears its real losses, too."""
+    house = place.house
+    scheduler, worker, _, begun = house.started()
+    for _ in range(real):
+        house.lose(scheduler, worker)
+        (begun,) = house.begin(worker := house.join("worker"), *house.claim(scheduler))
+    if swept:
+        house.lose(scheduler, worker)
+    link = place.store.async_link("test")
+    await pardon(place.store, link, worker, [begun])
+    await link.close()
+    (again,) = house.begin(house.join("worker"), *house.claim(scheduler))
+    assert (again.key, again.attempt, again.losses) == (begun.key, 1, left)

@@ -1,0 +1,108 @@
+"""The database connections that the handlers of a process share."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+from contextlib import closing, suppress
+from functools import cached_property
+from importlib import import_module
+from typing import TYPE_CHECKING, TypeVar
+
+from rota.sched.store.shared import SharedAsyncLink, SharedLink
+
+if TYPE_CHECKING:
+    import sqlalchemy as sa
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
+    from sqlalchemy.ext.asyncio import AsyncEngine
+
+T = TypeVar("T")
+
+MOST_TRANSACTIONS = 20
+"""The most transactions of sync handlers that a process has open, and the most of async ones."""
+SHARE_SECONDS = 1.0
+"""A request that has waited this long for the shared link opens its own, because the one before may wait for a user's lock."""
+_GUARD = "rota.workers.guard"
+"""This module imports SQLAlchemy, which takes a while. Many workers never need it."""
+
+
+class Pools:
+    """Database connections for handlers. They open on first use, so handlers that need no database cost no connection."""
+
+    def __init__(self, store: Store, concurrency: int) -> None:
+        self.store = store
+        self._pid = os.getpid()
+        self._size = min(MOST_TRANSACTIONS, concurrency)
+        self._link = SharedLink(store, "handlers")
+        self._async_link = SharedAsyncLink(store, "handlers")
+        self._lock = threading.Lock()
+        self._async_lock = asyncio.Lock()
+        self._own_links = threading.BoundedSemaphore(self._size)
+
+    @property
+    def forked(self) -> bool:
+        """Whether a handler has forked this process. The connections of the engines then belong to its parent."""
+        return os.getpid() != self._pid
+
+    @cached_property
+    def engine(self) -> sa.Engine:
+        engine = self.store.engine("handlers", self._size)
+        import_module(_GUARD).watch(engine)
+        return engine
+
+    @cached_property
+    def async_engine(self) -> AsyncEngine:
+        engine = self.store.async_engine("handlers", self._size)
+        import_module(_GUARD).watch(engine.sync_engine)
+        return engine
+
+    async def load_async_engine(self) -> AsyncEngine:
+        """Returns `async_engine`. Imports SQLAlchemy in a thread, because this can take seconds and would block the event loop."""
+        if "async_engine" not in vars(self):
+            await asyncio.to_thread(import_module, _GUARD)
+        return self.async_engine
+
+    def run(self, txn: Transaction[T]) -> T:
+        """Runs a request of a handler in a transaction of its own."""
+        while not self._lock.acquire(timeout=SHARE_SECONDS):
+            if self._own_links.acquire(blocking=False):
+                try:
+                    with closing(self.store.link("handlers")) as link:
+                        return link.run(txn)
+                finally:
+                    self._own_links.release()
+        try:
+            return self._link.run(txn)
+        finally:
+            self._lock.release()
+
+    async def arun(self, txn: Transaction[T]) -> T:
+        """The asyncio twin of `run`."""
+        while not await self._take_async_lock():
+            if self._own_links.acquire(blocking=False):
+                link = self.store.async_link("handlers")
+                try:
+                    return await link.run(txn)
+                finally:
+                    self._own_links.release()
+                    await link.close()
+        try:
+            return await self._async_link.run(txn)
+        finally:
+            self._async_lock.release()
+
+    async def _take_async_lock(self) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SHARE_SECONDS):
+                return await self._async_lock.acquire()
+        return False
+
+    async def close(self) -> None:
+        if "async_engine" in vars(self):
+            await self.async_engine.dispose()
+        if "engine" in vars(self):
+            await asyncio.to_thread(self.engine.dispose)
+        await self._async_link.close()
+        await asyncio.to_thread(self._link.close)
