@@ -34,10 +34,11 @@ from rota.sched.store import open_store
 from rota.workers import loops
 from rota.workers.attempt import Attempt, judge
 from rota.workers.calling import Origin
-from rota.workers.context import Pools, RunContext
+from rota.workers.context import RunContext
 from rota.workers.failures import release
 from rota.workers.family import begin_as_child
 from rota.workers.forks import separate_forks
+from rota.workers.pools import Pools
 
 if TYPE_CHECKING:
     import socket

@@ -47,7 +47,8 @@ from rota.sched.store.values import NewMember
 from rota.workers import failures, loops
 from rota.workers.attempt import Attempt, Job, judge
 from rota.workers.calling import Origin
-from rota.workers.context import Pools, RunContext
+from rota.workers.context import RunContext
+from rota.workers.pools import Pools
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterator, Sequence
@@ -151,7 +152,8 @@ class Sandbox:
         """Leaves the hooks of the worker, and removes the store."""
         self._await(self._hooks.aclose(), self._in_hooks)
         self._await(self._pools.close())
-        self._loop.close()
+        with ThreadPoolExecutor(1) as thread:  # as in `_await`
+            thread.submit(self._loop.close).result()
         self.client.close()
         self._store.close()
         self._folder.cleanup()

@@ -101,15 +101,16 @@ class Context(Protocol):
     def transaction(self, *, raw: bool = False) -> Any:
         """Opens a database transaction that commits the handler's writes together with the run's completion.
 
-        Use `with` in a sync handler and `async with` in an async one. The transaction commits at the end of the block, so do not
-        commit or roll back inside it. If the block raises, neither the writes nor the completion take effect.
+        Use `with` in a sync handler and `async with` in an async one. Only the end of the block commits. If the block raises,
+        neither the writes nor the completion take effect. An ORM session on the connection may commit and roll back as usual.
 
         Args:
             raw: return a psycopg connection instead of an SQLAlchemy connection.
 
         Raises:
             Superseded: the run was taken from this attempt, so nothing was committed.
-            Refused: an earlier transaction has already completed the run, or the handler ended the transaction itself.
+            Refused: an earlier transaction has already completed the run, another one is open, or the handler tried to end this one.
+            UsageError: `raw` is set, but the store is not Postgres.
         """
 
     def result(self, value: Any) -> None:
@@ -121,7 +122,7 @@ class Context(Protocol):
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
         """Submits a job from a sync handler. Inside `ctx.transaction()`, the job is stored only if that transaction commits.
 
-        Takes the same arguments as `Client.submit`, except `connection`.
+        Takes the same arguments as `Client.submit`, except `connection`. Raises UsageError inside `async with ctx.transaction()`.
         """
 
     async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
@@ -139,6 +140,7 @@ class Context(Protocol):
         """Stores a JSON value of at most 64 kB for later attempts, which read it from `last_checkpoint`. For sync handlers.
 
         The checkpoint survives the death of the worker. Raises Superseded if the run was taken from this attempt.
+        Inside `ctx.transaction()`, a rollback undoes the checkpoint.
         """
 
     async def acheckpoint(self, value: Any) -> None:

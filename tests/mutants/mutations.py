@@ -29,7 +29,7 @@ PIPELINE = "workers/pipeline.py"
 MESSAGES = "workers/messages.py"
 EVENTS = "sched/gateway/events.py"
 LANES = "sched/store/postgres/lanes.py"
-CONTEXT = "workers/context.py"
+TRANSACTION = "workers/transaction.py"
 CHILD = "workers/child.py"
 ISOLATED = "workers/isolated.py"
 
@@ -125,7 +125,7 @@ MUTATIONS = (
         1,
         (
             Edit(
-                CONTEXT,
+                TRANSACTION,
                 'dict[RunKey, Standing]) -> None:\n    """Raises Superseded if the store has rejected a write of an attempt."""\n    if refused:',
                 "dict[RunKey, Standing]) -> None:\n    if False:",
             ),

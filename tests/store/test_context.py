@@ -13,7 +13,8 @@ from rota.sched.base.errors import Refused, Superseded, Unreachable
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.model.request import JSON_LIMIT
 from rota.workers.attempt import Attempt, Job, judge
-from rota.workers.context import Pools, RunContext
+from rota.workers.context import RunContext
+from rota.workers.pools import Pools
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 app = App("mail")
@@ -190,21 +191,14 @@ async def test_an_error_of_another_database_spends_an_attempt(house, form):
 
 @FORMS
 async def test_only_a_lost_commit_response_leaves_the_outcome_unknown(house, form, monkeypatch):
-    kind = AsyncConnection if form.startswith("async") else sa.Connection
-    commit = kind.commit
+    commit = sa.Connection.commit
 
     def lose(self):
-        done = commit(self)
-        if not asyncio.iscoroutine(done):
-            raise psycopg.OperationalError("the response is lost")
-        return lose_later(done)
-
-    async def lose_later(done):
-        await done
+        commit(self)
         raise psycopg.OperationalError("the response is lost")
 
     async with context(house) as (ctx, attempt):
-        monkeypatch.setattr(kind, "commit", lose)
+        monkeypatch.setattr(sa.Connection, "commit", lose)
         with pytest.raises(Unreachable):
             await write(ctx, form)
         assert (attempt.committing, attempt.completed, effects(house)) == (True, False, 1)

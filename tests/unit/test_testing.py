@@ -9,6 +9,7 @@ import pytest
 import sqlalchemy as sa
 from rota import App, Cancel, Context, Retry, Snooze, after, cron, every
 from rota.sched.base.errors import UsageError
+from rota.testing import Sandbox
 
 app = App("billing")
 START = datetime(2026, 3, 27, 12, tzinfo=UTC)
@@ -136,3 +137,9 @@ def test_a_submit_that_would_wait_for_the_transaction_of_its_own_thread_is_refus
     with sandbox.transaction() as connection:
         sandbox.client.submit(send.call(number=7), connection=connection)
     assert outcomes(sandbox.run_due()) == ["succeeded"]
+
+
+async def test_a_sandbox_closes_inside_an_async_test():
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit(send.call(number=7))
+        assert len(sandbox.run_due()) == 1

@@ -1,0 +1,192 @@
+"""`ctx.transaction()`: the transaction that commits a handler's writes together with the run's completion."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
+from rota.sched.handlers.context import CURRENT
+from rota.sched.store.transaction import run_awaited, run_now
+from rota.workers.attempt import success
+from rota.workers.forks import end_fork
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.run import Standing
+    from rota.sched.store.transaction import Transaction, Work
+    from rota.workers.attempt import Attempt
+    from rota.workers.guard import Guard
+    from rota.workers.pools import Pools
+
+T = TypeVar("T")
+
+
+class HandlerTransaction:
+    """A database transaction of a handler. Its last statement completes the run, if the attempt's fence is still valid.
+
+    `with` and `async with` run the same steps, `_open` and `_close`. While it is open, it is the only entry of `open_`.
+    """
+
+    def __init__(self, attempt: Attempt, pools: Pools, open_: list[HandlerTransaction], *, raw: bool) -> None:
+        self._attempt = attempt
+        self._pools = pools
+        self._open_ones = open_
+        self._raw = raw
+        self._async = False
+        self._connection: Any = None
+        self._guard: Guard | None = None
+        self._lock = threading.Lock()
+        """Threads of the handler take turns on the connection."""
+
+    def __enter__(self) -> Any:
+        self._async = False
+        return run_now(self._open(self._pools.engine))
+
+    async def __aenter__(self) -> Any:
+        self._async = True
+        return await run_awaited(self._open(await self._pools.load_async_engine()))
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        self._end_if_forked(error)
+        with self._lock:
+            run_now(self._close(error))
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        self._end_if_forked(error)
+        await run_awaited(self._close(error))
+
+    def _end_if_forked(self, error: BaseException | None) -> None:
+        """A fork that leaves the block would commit or roll back on the connection of its parent."""
+        if self._pools.forked:
+            end_fork(error)
+
+    def _refuse_if_forked(self) -> None:
+        if self._pools.forked:
+            raise Refused(
+                f"a forked process cannot use the ctx.transaction() of run {self._attempt.run.key}: "
+                "pass the data to the handler, and write it there"
+            )
+
+    # Writes of `ctx`.
+
+    def run(self, txn: Transaction[T]) -> T:
+        """Runs a request of the handler as a part of this transaction."""
+        if self._async:
+            raise UsageError(
+                "ctx.submit() cannot be part of `async with ctx.transaction()`, which is open: use `await ctx.asubmit(...)`"
+            )
+        self._refuse_if_forked()
+        with self._lock:
+            return self._pools.store.drive(self._usable(), txn)
+
+    async def arun(self, txn: Transaction[T]) -> T:
+        """The asyncio twin of `run`."""
+        self._refuse_if_forked()
+        return await self._pools.store.adrive(self._usable(), txn) if self._async else self.run(txn)
+
+    def _usable(self) -> Any:
+        if self._guard is None:
+            raise Refused(
+                f"run {self._attempt.run.key}: another thread or task is entering or leaving ctx.transaction(), so this write can be "
+                "neither inside nor outside it: wait for that thread or task first"
+            )
+        self._guard.refuse_if_ended()
+        return self._connection
+
+    # Beginning and ending.
+
+    def _open(self, engine: Any) -> Work[Any]:
+        """Begins the transaction, and returns the connection for the handler."""
+        from rota.workers.guard import Guard  # noqa: PLC0415 - the engine has imported it
+
+        attempt, store = self._attempt, self._pools.store
+        self._refuse_if_forked()
+        if self._raw and engine.dialect.driver != "psycopg":
+            raise UsageError(
+                f"ctx.transaction(raw=True) needs Postgres, but the store is {engine.dialect.name}: leave out `raw`"
+            )
+        if attempt.completed:
+            raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: use only one")
+        self._open_ones.append(self)
+        try:
+            self._check_alone()
+            with store.outages():
+                with _checking_out():
+                    self._connection = yield engine.connect()
+                self._guard = yield self._in_sync(lambda connection: Guard(connection, store))
+        except BaseException:
+            self._open_ones.remove(self)
+            raise
+        self._before = attempt.result, attempt.checkpoint
+        sync = self._connection.sync_connection if self._async else self._connection
+        return sync.connection.driver_connection if self._raw else self._connection
+
+    def _check_alone(self) -> None:
+        if len(self._open_ones) > 1:
+            raise Refused(
+                f"run {self._attempt.run.key} already has a ctx.transaction() open, and can have only one: pass its connection "
+                "along, and use connection.begin_nested() for a part that may fail"
+            )
+
+    def _close(self, error: BaseException | None) -> Work[None]:
+        """Completes the run and commits. Rolls back if the handler or the store has raised an error."""
+        guard = self._guard
+        assert guard is not None
+        with self._pools.store.outages(self._connection, error):
+            try:
+                if error is None:
+                    yield self._in_sync(lambda _: guard.flush())
+                    yield from self._complete()
+            except BaseException as raised:
+                yield from self._end(guard, raised)
+                raise
+            yield from self._end(guard, error)
+
+    def _complete(self) -> Work[None]:
+        attempt, store, self._guard = self._attempt, self._pools.store, None
+        attempt.kept = attempt.result is not None
+        end = store.settle([success(attempt)._replace(waits=True)])
+        check(attempt, (yield (store.adrive if self._async else store.drive)(self._connection, end)))
+
+    def _end(self, guard: Guard, error: BaseException | None) -> Work[None]:
+        attempt, self._guard = self._attempt, None
+        attempt.committing = error is None
+        try:
+            yield self._in_sync(lambda _: guard.end(error))
+            attempt.completed = attempt.completed or error is None
+        finally:
+            self._open_ones.remove(self)
+            if not attempt.completed:
+                attempt.result, attempt.checkpoint = self._before
+
+    def _in_sync(self, call: Callable[[Any], Any]) -> Any:
+        """Calls a function with the synchronous side of the connection."""
+        return self._connection.run_sync(call) if self._async else call(self._connection)
+
+
+@contextmanager
+def _checking_out() -> Iterator[None]:
+    """Takes a connection from the pool. The pool's own statements belong to no run, and a full pool is not the handler's fault."""
+    from sqlalchemy import exc  # noqa: PLC0415 - the engine has imported it
+
+    before = CURRENT.set(None)
+    try:
+        yield
+    except exc.TimeoutError as error:
+        raise Unreachable(
+            "other runs of this worker kept all its connections for ctx.transaction() for 30 s: shorten their transactions, "
+            "or use more workers with a lower ROTA_CONCURRENCY"
+        ) from error
+    finally:
+        CURRENT.reset(before)
+
+
+def check(attempt: Attempt, refused: dict[RunKey, Standing]) -> None:
+    """Raises Superseded if the store has rejected a write of an attempt."""
+    if refused:
+        run, attempt.superseded = attempt.run, True
+        raise Superseded(f"run {run.key} was taken from attempt {run.attempt} (fence {run.fence})")
