@@ -84,6 +84,8 @@ class SqlStore(Reading):
     @cached_property
     def _engine(self) -> sa.Engine:
         """The engine for the schema."""
+        if self._url.query.get("mode") == "memory":  # the database ends with its last connection
+            return self._prepared(self._create(sa.create_engine, 0, self.engine_options(1)))
         waiting = {"read_timeout": PATIENCE, "write_timeout": PATIENCE}  # PyMySQL would wait without end
         return self._unpooled({"connect_args": waiting} if self._driver(0).get_driver_name() == "pymysql" else {})
 
@@ -187,7 +189,9 @@ class SqlStore(Reading):
         cursor.close()
 
     def close(self) -> None:
-        """Does nothing: callers close the links and engines that they opened."""
+        """Closes the store's own connection, if it has one. Callers close the links and engines that they opened."""
+        if "_engine" in vars(self):
+            self._engine.dispose()
 
     # Transactions of handlers and callers.
 
