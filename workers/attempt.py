@@ -173,7 +173,7 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
         why = f"its handler ended with {_name(error)} after its transaction had committed"
         return attempt.end("completed", results.never_returned(attempt.handler.returns, why), error=entry)
     end = success(attempt, value)
-    return end._replace(kind="completed", result=end.result or NO_RESULT, error=entry)
+    return end._replace(kind="completed", result=end.result or results.no_result(attempt.handler.returns), error=entry)
 
 
 def after_lost_commit(attempt: Attempt, end: End) -> End:

@@ -319,7 +319,7 @@ class Pipeline:
         """Settles the messages of runs whose ends are stored."""
         kinds: Counter[str] = Counter()
         for attempt, end in batch:
-            if end.kind == "dead":
+            if end.kind == "dead" and not (end.key in refused and refused[end.key].locked):
                 _log_death(attempt, end, refused.get(end.key))
             if end.key in refused:
                 self._refused(attempt, end, refused[end.key])

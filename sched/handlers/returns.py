@@ -11,6 +11,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.explain import check_json
 from rota.sched.base.storable import loads
 from rota.sched.handlers import plain
+from rota.sched.handlers.callables import declared
 from rota.sched.handlers.sameness import loses, same
 from rota.sched.handlers.signature import plain_schema, return_hint
 
@@ -44,10 +45,11 @@ class Returns:
         except UsageError:
             return None
 
-    @property
+    @cached_property
     def nothing(self) -> bool:
-        """Whether the annotation is None."""
-        return self._schema == {"type": "null"}
+        """Whether no result is to be expected: the annotation is None, and the function does not mention `ctx.result`."""
+        code = getattr(declared(self._function), "__code__", None)
+        return self._schema == {"type": "null"} and code is not None and "result" not in code.co_names
 
     def dump(self, value: Any) -> str:
         """Returns a result as JSON text. Raises UsageError, TypeError or ValueError if it would not come back."""

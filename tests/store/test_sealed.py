@@ -497,6 +497,21 @@ def test_a_rollback_undoes_the_checkpoint_and_the_result(handler):
     assert judge(handler.attempt, "returned", None, 0.0).result == '"returned"'
 
 
+@app.handler
+def sets_later(ctx) -> None:
+    ctx.result(1)
+
+
+@on_every_store
+@pytest.mark.parametrize(("function", "late"), [(send, None), (sets_later, "pending")])
+def test_only_a_handler_that_can_have_a_result_leaves_one_pending(handler, function, late):
+    """Otherwise each run would cost an update of history, and `wait` would fail if the worker died after the commit."""
+    handler.attempt.handler = function
+    handler.run(lambda _: None)
+    assert handler.place.house.shown(handler.ctx.job_id).history[0]["late_result"] == late
+    assert (judge(handler.attempt, None, None, 0.0).result is None) == (late is None)
+
+
 @on_every_store
 def test_transactions_cannot_nest(handler):
     """The inner one would complete the run, and the writes of the outer one would be lost."""
