@@ -10,14 +10,16 @@ import re
 from itertools import product
 from typing import TYPE_CHECKING, NamedTuple
 
-from rota.sched.store.postgres import duties, firing, members, reading, scheduling, submission, working
+from rota.sched.store.postgres.jobs import begin_and_end, claim, fire_schedules, submit
+from rota.sched.store.postgres.reading import lists
+from rota.sched.store.postgres.upkeep import members, sweep
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     import psycopg
 
-_MODULES = (firing, scheduling, working, submission, duties, members, reading)
+_MODULES = (fire_schedules, claim, begin_and_end, submit, sweep, members, lists)
 _CONSTANT = re.compile(r"-?(%\(\w+\)s|%s|\$\d+|'[^']*'|\b\d+(\.\d+)?\b|\b(null|true|false)\b)", re.IGNORECASE)
 _EXTRACT = re.compile(r"extract\((\w+|\$\d+)(?=\s)")
 _COUNTED = """
@@ -67,7 +69,7 @@ class Statements:
             if name.isupper() and isinstance(text, str)
         }
         for keyed, recurring, new_queues in product((False, True), repeat=3):
-            text = submission.submit_text(keyed=keyed, recurring=recurring, new_queues=new_queues)
+            text = submit.submit_text(keyed=keyed, recurring=recurring, new_queues=new_queues)
             self._names[_reduced(text)] = "submit"
         db.execute("create extension if not exists pg_stat_statements")
 

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any
 
 from common import Report, Size, new_urls, parse
 from rota.sched.base.ids import RunKey, new_job_id
+from rota.sched.model.attempts import End
 from rota.sched.model.job import NewJob
-from rota.sched.model.run import End
 from rota.sched.store import open_store
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, get_args
 
 import typer
-from rota.cli import output
+from rota.cli.render import output
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST, check_filled, check_storable, quoted
 from rota.sched.base.durations import instant, seconds
@@ -256,9 +256,3 @@ def client(store: str | None) -> Client:
     except (OSError, KeyError):  # a user without a name, as in some containers
         user = str(os.getuid())
     return Client.open(settings("store", store=store).store, f"{user}@{socket.gethostname()}")
-
-
-def paused_text(by: str | None, at: str | None, reason: str | None) -> str:
-    """Describes a pause: who paused it, when and why. There is no name if a scheduler paused the job."""
-    named = f"paused by {by} since {output.when(at)} UTC" if by else "paused"
-    return f"{named}: {reason}" if reason else named

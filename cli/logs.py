@@ -9,7 +9,7 @@ import time
 from functools import wraps
 from typing import Any
 
-from rota.cli.output import json_line, shown
+from rota.cli.render.output import json_line, shown
 from rota.sched.base.masks import mask_text
 from rota.sched.handlers.context import current_run
 

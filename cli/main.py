@@ -7,7 +7,7 @@ import sys
 from typing import Annotated
 
 import typer
-from rota.cli import access, apply, changes, console, dead, dev, events, jobs, limits, members, parked, queries  # noqa: F401 - they register commands
+from rota.cli.commands import access, apply, changes, dev, events, limits, lists, members, parked, redrive, submit, web  # noqa: F401 - they register commands
 from rota.cli.common import app, exit_codes
 
 

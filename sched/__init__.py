@@ -1,1 +1,7 @@
 """Schedulers, clients, and the code that they share with workers. Applications import `rota` instead."""
+
+import sys
+
+from rota.sched.moved import Finder
+
+sys.meta_path.append(Finder)

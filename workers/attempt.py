@@ -13,9 +13,9 @@ from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean, loads
 from rota.sched.handlers.app import Cancel, NoRetry, RetryAfter, Snooze
-from rota.sched.model.ledger import entry
+from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.policy import NO_POLICY, Retry
-from rota.sched.model.run import NO_RESULT, End
+from rota.sched.model.run import entry
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.workers import results
 
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from rota.sched.broker.messages import Delivery
     from rota.sched.broker.work import Work
     from rota.sched.handlers.app import Handler
+    from rota.sched.model.attempts import Begun, EndKind
     from rota.sched.model.policy import Policy
-    from rota.sched.model.run import Begun, EndKind
 
 OUTAGE = Retry(base=1.0, cap=60.0)
 """The backoff for handlers that fail because the store is away or full. These failures do not count as attempts."""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Heartbeat, stack
-from rota.sched.model.ledger import entry
+from rota.sched.model.run import entry
 from rota.workers.attempt import describe
 from rota.workers.loops import variables_in
 

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     from rota.sched.handlers.app import App
     from rota.sched.member.settings import Settings
-    from rota.sched.model.run import End
+    from rota.sched.model.attempts import End
 
 LENGTH = struct.Struct(">I")
 """The length of a JSON message in bytes, which precedes the message."""

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import asyncio
     from types import CodeType, FrameType
 
-    from rota.sched.model.run import End
+    from rota.sched.model.attempts import End
     from rota.workers.attempt import Attempt
 
 log = logging.getLogger(__name__)

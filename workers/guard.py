@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.store.seal import forbidden
+from rota.sched.store.common.seal import forbidden
 from rota.workers.sessions import Sessions
 
 if TYPE_CHECKING:

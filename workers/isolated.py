@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from multiprocessing.process import BaseProcess
 
     from rota.sched.member.settings import Settings
-    from rota.sched.model.run import End
+    from rota.sched.model.attempts import End
     from rota.workers.attempt import Attempt
 
 log = logging.getLogger(__name__)

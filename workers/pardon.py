@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive, cause_of
-from rota.sched.model.ledger import entry
-from rota.sched.model.run import End
+from rota.sched.model.run import entry
 from rota.sched.model.states import LOSSES_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rota.sched.model.run import Begun
+    from rota.sched.model.attempts import Begun
     from rota.sched.store.protocol import AsyncLink, Store
 
 _POISON = cause_of(f"poison: {LOSSES_LIMIT} workers were lost while they ran it")

@@ -32,11 +32,11 @@ from rota.sched.broker import parked
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within
-from rota.sched.model.ledger import entry
+from rota.sched.model.attempts import Begins, End
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.request import REASON_LIMIT
-from rota.sched.model.run import Begins, End
+from rota.sched.model.run import entry
 from rota.workers import failures
 from rota.workers.attempt import Attempt, Bundle, Job, after_lost_commit, judge
 from rota.workers.messages import FairQueue, Messages
@@ -50,9 +50,9 @@ if TYPE_CHECKING:
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
     from rota.sched.member.stats import Stats
-    from rota.sched.model.figures import Refusal
+    from rota.sched.model.attempts import Begun, Standing
     from rota.sched.model.limits import LimitChange
-    from rota.sched.model.run import Begun, Standing
+    from rota.sched.model.metrics import Refusal
     from rota.sched.store.protocol import AsyncLink, Store
     from rota.workers.executor import Ended, Executor
 

@@ -10,7 +10,7 @@ from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, TypeVar
 
-from rota.sched.store.shared import SharedAsyncLink, SharedLink
+from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
 
 if TYPE_CHECKING:
     import sqlalchemy as sa

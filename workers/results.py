@@ -10,8 +10,8 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import checked_loads, clean, clean_json, for_jsonb
+from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.request import JSON_LIMIT, REASON_LIMIT
-from rota.sched.model.run import NO_RESULT
 
 if TYPE_CHECKING:
     from rota.sched.handlers.returns import Returns

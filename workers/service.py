@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.app import App
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
-    from rota.sched.model.run import Begun
+    from rota.sched.model.attempts import Begun
     from rota.sched.store.protocol import AsyncLink
 
 log = logging.getLogger(__name__)

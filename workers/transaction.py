@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.model.run import Standing
+    from rota.sched.model.attempts import Standing
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempt import Attempt
     from rota.workers.guard import Guard

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli import common
 from rota.cli.actions import ACTIONS, runs_of
-from rota.cli.load import forecast
+from rota.cli.render.load import forecast
 from rota.cli.web.charts import STRIP, Bar, bars, strip
-from rota.cli.web.words import duration, plain
+from rota.cli.web.formats import duration, plain
 from rota.sched.base.durations import count_text, seconds
 from rota.sched.base.errors import NotFound, RotaError, UsageError
 from rota.sched.client.client import AsyncClient
 from rota.sched.client.explain import explain
-from rota.sched.model.ledger import seconds_between
+from rota.sched.model.run import seconds_between
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.status import DEGRADED
 from rota.sched.store.views import RECENT, Filter, JobView

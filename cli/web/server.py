@@ -23,10 +23,10 @@ import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
 from rota.cli.web.access import Access, Guard, User
+from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
+from rota.cli.web.run_actions import Works
 from rota.cli.web.screens import FILTERS, SCREENS, Desk, ask
-from rota.cli.web.words import FILTERS as WORDS
-from rota.cli.web.works import Works
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
 from rota.sched.store import open_store
 from starlette.applications import Starlette

@@ -21,7 +21,7 @@ from rota.sched.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rota.sched.model.run import Dispatch
+    from rota.sched.model.attempts import Dispatch
 
 SINGLE, BUNDLE = 1, 2
 """The values of `v`."""

@@ -26,7 +26,7 @@ from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store import open_store
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.shared import SharedAsyncLink, SharedLink
+from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once
 

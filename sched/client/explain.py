@@ -10,7 +10,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.base.ids import id_range, short
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.job import KEY_SECONDS
-from rota.sched.model.ledger import seconds_between
+from rota.sched.model.run import seconds_between
 from rota.sched.store.status import DEGRADED
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import fires

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from typing import Self
 
     import sqlalchemy as sa
-    from rota.sched.model.run import Begun, Dispatch, End
+    from rota.sched.model.attempts import Begun, Dispatch, End
     from rota.sched.store.transaction import Transaction
 
 __all__ = ["Ran", "Sandbox"]

@@ -4,7 +4,7 @@ The store keeps each event from the commit of its change until the broker has co
 another one publishes the event again, with the same id.
 
 To add an event, insert a row into the store's table of events, in the transaction of the change. Then add its type to
-`schemas/event.json`, to `TRIGGERS` (sched/store/postgres/events.py) or `ALWAYS_ON` (sched/store/values.py), and to the reference.
+`schemas/event.json`, to `TRIGGERS` (sched/store/postgres/upkeep/events.py) or `ALWAYS_ON` (sched/store/values.py), and to the reference.
 """
 
 from __future__ import annotations

@@ -27,8 +27,8 @@ from typing import (
 from rota.sched.base import durations
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import linked
 from rota.sched.base.ids import check_name
+from rota.sched.base.json_schema import linked
 from rota.sched.handlers.callables import called, declared, name_of
 from rota.sched.handlers.hooks import Hook
 from rota.sched.handlers.returns import Returns

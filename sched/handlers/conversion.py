@@ -17,7 +17,7 @@ from pydantic.json_schema import GenerateJsonSchema
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import as_json, fault, linked
+from rota.sched.base.json_schema import as_json, fault, linked
 from rota.sched.base.storable import loads
 from rota.sched.handlers.sameness import TIMES, has_fields, loses, same
 

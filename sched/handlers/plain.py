@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import fault
+from rota.sched.base.json_schema import fault
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

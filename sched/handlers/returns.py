@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import check_json
+from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import loads
 from rota.sched.handlers import plain
 from rota.sched.handlers.callables import declared

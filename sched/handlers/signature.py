@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Union
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import as_json, check_json, fault, is_simple, linked
+from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked
 from rota.sched.handlers import plain
 from rota.sched.handlers.callables import declared
 from rota.sched.handlers.context import Context

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from rota.sched.base.explain import as_json
+from rota.sched.base.json_schema import as_json
 from rota.sched.handlers.sameness import has_fields
 
 

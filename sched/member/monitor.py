@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
-from rota.sched.model.figures import upper
+from rota.sched.model.metrics import upper
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,7 +11,7 @@ import time
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, get_args
 
-from rota.sched.model.figures import COUNTERS, HOUR, Lag, Refusal, bucket
+from rota.sched.model.metrics import COUNTERS, HOUR, Lag, Refusal, bucket
 from rota.sched.model.states import OUTCOMES
 
 if TYPE_CHECKING:

@@ -1,7 +1,7 @@
 """Limits: how many runs may be active at once, how many may start per second, and when to pause. Pure.
 
 A limit applies to the handlers that name it (`Limit`), to a queue (`queue:NAME`), or to a tenant (`tenant:NAME`). Users set the
-limits of queues and tenants with `rota limits`, and can override those of handlers. `turns.py` decides which runs may start.
+limits of queues and tenants with `rota limits`, and can override those of handlers. `admission.py` decides which runs may start.
 """
 
 from __future__ import annotations
@@ -167,7 +167,7 @@ class StoredLimit:
     handlers: the handlers that have it.
     code: the rules from the code, as `Limit.rules` returns them.
     own: the rules that users have set. They override those from the code. `keys` has the rules of single keys.
-    state: its pause, and what `turns.py` notes.
+    state: its pause, and what `admission.py` notes.
     """
 
     name: str

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, get_
 from rota.sched.base.arguments import check_filled, check_text, quoted
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import check_json
 from rota.sched.base.ids import check_name, new_job_id
+from rota.sched.base.json_schema import check_json
 from rota.sched.base.tracing import current
 from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.policy import NO_POLICY, policy

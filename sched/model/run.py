@@ -1,129 +1,427 @@
-"""The values that schedulers, workers and the store exchange about a run, from its dispatch to its end. Pure."""
+"""The rules that move a run from its claim to its end. Pure: each rule takes the run and the store's time, and returns the new run.
+
+A store locks the row of a run, reads it as a `Run`, applies a rule, and writes the result. Times are RFC 3339 text in UTC, so they
+can be compared like times. The Postgres store has the same rules as SQL, because it moves hundreds of runs in one statement. The
+conformance suite and its state machine hold all stores to the same behaviour.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, NamedTuple
+import json
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import NO_RESULT, Begun, Death, Dispatch, End, Standing
+from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
+from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
+from rota.sched.model.states import STATES, lose
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Iterable, Mapping
 
-    from rota.sched.base.ids import RunKey
+    from rota.sched.model.limits import StoredLimit
+
+KEPT = 20
+"""The most errors that a run keeps. Beyond that, each new error replaces the second oldest."""
+DOUBTS = 10
+"""The wait for a missing message stops doubling after this many times."""
+UNKNOWN_SECONDS = 60.0
+"""The longest pause before a worker that lacks a run's handler tries to begin the run again."""
+STEP_SECONDS = 5
+"""A clock that was set back by less than this needs no correction. The schedules catch up soon enough."""
+LOST_MESSAGES = {
+    "adopt": "its scheduler was lost before the broker had confirmed the message",
+    "missing": "its message has not reached a worker",
+    "given up": "the broker has lost or rejected its message",
+}
+"""Why a run that waits for a worker is published again."""
 
 
-class Dispatch(NamedTuple):
-    """A run with its dispatch number, ready to be published. Times come from the store."""
+class Run(NamedTuple):
+    """A run in the ledger, live or ended. `state` is one of STATES or OUTCOMES. JSON values are text.
 
-    dispatch: int
+    dispatch: the number in the run's one valid message. 0 if it has none.
+    scheduler: the member that gave this number.
+    ready_at: a scheduler gives the run a new dispatch number at this time.
+    fence, owner: the current or the last attempt, and its worker.
+    audits: how often the run's message seemed to be lost.
+    unknown_since: when a worker first lacked the run's handler.
+    limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
+    """
+
     job_id: str
     scheduled_for: str
+    state: str
     queue: str
     handler: str
     tenant: str | None
-
-
-class Begun(NamedTuple):
-    """An attempt that the store has assigned to a worker. `args`, `policy` and `checkpoint` are JSON text.
-
-    policy: the job's own policy.
-    failures: the number of earlier errors of the run. Only the latest ones are kept, so it stops growing.
-    catchup, missed: as in `rota.sched.timing.plan.NewRun`.
-    blocked: an earlier attempt blocked the event loop of its worker (`workers/blocked.py`).
-    limited: the run has limits, so it waits for a retry in the store, without a slot.
-    """
-
-    key: RunKey
-    fence: int
-    handler: str
+    submitter: str | None
     args: str
-    tenant: str | None
-    attempt: int
-    losses: int
-    failures: int
-    schedule_lag: float
-    queue_lag: float
-    policy: str | None = None
-    checkpoint: str | None = None
+    policy: str | None
+    due_at: str
+    claimed_at: str | None
+    dispatched_at: str | None = None
+    expires_at: str | None = None
     catchup: bool = False
     missed: int | None = 0
-    blocked: bool = False
-    limited: bool = False
-
-
-class Standing(NamedTuple):
-    """The current state of a run whose begin or end the store rejected.
-
-    state: None if the run no longer exists.
-    seconds: the time until it makes sense to try again: the rest of the retry delay, or of the owner's lease.
-    locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
-    """
-
-    state: str | None
     dispatch: int = 0
-    handler: str = ""
+    scheduler: int | None = None
+    ready_at: str | None = None
+    audits: int = 0
+    unknown_since: str | None = None
     fence: int | None = None
     owner: int | None = None
+    attempt: int = 0
+    losses: int = 0
+    begun_at: str | None = None
+    retry_at: str | None = None
     cancel_requested: bool = False
-    seconds: float = 0.0
-    locked: bool = False
-
-
-class Begins(NamedTuple):
-    """The result of `begin`.
-
-    begun: the attempts that have begun.
-    refused: the runs that did not begin, with their current state.
-    expired: the number of runs that expired, because they did not start in time.
-    deaths: the runs that died, because no worker has had their handler for too long.
-    """
-
-    begun: list[Begun]
-    refused: dict[RunKey, Standing]
-    expired: int = 0
-    deaths: Sequence[Death] = ()
-
-
-NO_RESULT = "null"
-"""The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
-
-EndKind = Literal[
-    "succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed", "pardon"
-]
-
-
-class End(NamedTuple):
-    """The end of an attempt, or an update from it, for the store. `result` and `error` are JSON text.
-
-    succeeded, dead, cancelled: the run has ended.
-    retry: the run starts again after `seconds`. The attempt counts.
-    snooze: the run starts again after `seconds`. The attempt does not count.
-    release: another worker can start the run at once. The attempt does not count.
-    checkpoint: the attempt continues. `result` is for later attempts.
-    progress: the attempt continues. `result` is for people.
-    completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
-        It replaces NO_RESULT. If its own `result` is NO_RESULT, the handler has returned None.
-    pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
-
-    With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
-
-    hold: the error is the fault of a service, not of the run. The handler's limit pauses for this many seconds, or with 0 its breaker
-        decides. The store ignores this.
-    waits: the store waits if another transaction has locked the run. Otherwise it may skip the end, so that it holds up no others.
-    """
-
-    key: RunKey
-    fence: int
-    kind: EndKind
+    cancel_reason: str | None = None
+    checkpoint: str | None = None
+    progress: str | None = None
+    errors: str | None = None
+    lineage: str | None = None
+    ended_at: str | None = None
     reason: str | None = None
     result: str | None = None
-    error: str | None = None
-    seconds: float = 0.0
-    redispatch: bool = False
-    hold: float | None = None
-    waits: bool = False
+    limits: str | None = None
+
+    @property
+    def key(self) -> RunKey:
+        return RunKey(self.job_id, self.scheduled_for)
+
+    @property
+    def live(self) -> bool:
+        """Whether the run has not ended."""
+        return self.state in STATES
+
+    @property
+    def idle(self) -> bool:
+        """Whether the run waits for its message, or for its retry."""
+        return self.state in {"waiting", "retrying"}
+
+    def late(self, now: str) -> bool:
+        """Whether it is too late to begin the run."""
+        return self.live and self.state != "running" and self.expires_at is not None and self.expires_at <= now
+
+    # From its claim to a worker.
+
+    def dispatched(self, number: int, scheduler: int, now: str) -> Run:
+        """A scheduler publishes the run. If the run was held, its claim counts from now."""
+        claimed_at = now if self.state == "held" else self.claimed_at
+        again = self._replace(state="waiting", dispatch=number, scheduler=scheduler, dispatched_at=now)
+        return again._replace(fence=None, owner=None, retry_at=None, ready_at=None, claimed_at=claimed_at)
+
+    def held(self, limits: str) -> Run:
+        """The run waits until its limits have room."""
+        return self._replace(
+            state="held", limits=limits, dispatch=0, fence=None, owner=None, retry_at=None, ready_at=None
+        )
+
+    def withdrawn(self, now: str) -> Run:
+        """The run has to pass its limits again. Its message is no longer valid."""
+        state = "waiting" if self.state == "held" else self.state
+        return self._replace(state=state, dispatch=0, ready_at=max(now, self.retry_at or now), limits=None)
+
+    def to_dispatch(self) -> Dispatch:
+        return Dispatch(self.dispatch, *self.key, self.queue, self.handler[:100], self.tenant and self.tenant[:100])
+
+    def may_begin(self, dispatch: int, now: str) -> bool:
+        """Whether the message with this dispatch number begins the run."""
+        ready = self.state == "waiting" or (self.state == "retrying" and str(self.retry_at) <= now)
+        return ready and self.dispatch == dispatch and not self.late(now)
+
+    def begun(self, owner: int, fence: int, now: str) -> Run:
+        """A worker begins the next attempt."""
+        mine = self._replace(state="running", owner=owner, fence=fence, attempt=self.attempt + 1, begun_at=now)
+        return mine._replace(retry_at=None, ready_at=None, progress=None, unknown_since=None)
+
+    def to_begun(self) -> Begun:
+        errors = json.loads(self.errors or "[]")
+        return Begun(
+            self.key,
+            self.fence or 0,
+            self.handler,
+            self.args,
+            self.tenant,
+            self.attempt,
+            self.losses,
+            KEPT if len(errors) >= KEPT else sum("interruption" not in error for error in errors),
+            seconds_between(self.due_at, str(self.claimed_at)),
+            seconds_between(str(self.claimed_at), str(self.begun_at)),
+            self.policy,
+            self.checkpoint,
+            self.catchup,
+            self.missed,
+            any(error.get("type") == "LoopBlocked" for error in errors if isinstance(error, dict)),
+            self.limits is not None,
+        )
+
+    def standing(self, now: str, lease_ends: str | None = None) -> Standing:
+        """The run for a worker whose begin or end was refused. `lease_ends` is the end of its owner's lease."""
+        if not self.live:
+            return Standing(None)
+        until = {"retrying": self.retry_at, "running": lease_ends}.get(self.state)
+        left = seconds_between(now, until) if until else 0.0
+        handler, cancel = self.handler[:101], self.cancel_requested
+        return Standing(self.state, self.dispatch, handler, self.fence, self.owner, cancel, left)
+
+    # The end of an attempt.
+
+    def settled(self, end: End, now: str) -> Run | None:  # noqa: PLR0911 - one for each kind of end
+        """The run after the end of an attempt, or after a message from it. None if the attempt may not write."""
+        if end.kind == "completed":
+            return self._completed(end, now)
+        if end.kind == "pardon":
+            return (
+                self._replace(losses=self.losses - 1) if self.live and self.losses and self.fence != end.fence else self
+            )
+        if self.state != "running" or self.fence != end.fence:
+            return None
+        if end.kind == "checkpoint":
+            return self._replace(checkpoint=end.result)
+        if end.kind == "progress":
+            return self._replace(progress=json.dumps({**json.loads(end.result or "{}"), "at": now}))
+        run = self._replace(errors=with_error(self.errors, end.error, now))
+        if end.kind == "succeeded" or end.kind == "dead" or end.kind == "cancelled":  # noqa: PLR1714 - narrows the type
+            reason = self.cancel_reason or end.reason if end.kind == "cancelled" else end.reason
+            return run.ended(end.kind, reason or ("failed" if end.kind == "dead" else None), now)._replace(
+                result=end.result
+            )
+        if self.cancel_requested:
+            return None
+        again = shifted(now, end.seconds)
+        run = run._replace(owner=None, fence=None, attempt=self.attempt - (end.kind != "retry"))
+        if end.redispatch:
+            run = run._replace(ready_at=again, dispatch=0)
+        return (
+            run._replace(state="waiting") if end.kind == "release" else run._replace(state="retrying", retry_at=again)
+        )
+
+    def _completed(self, end: End, now: str) -> Run:
+        """Adds what came after the transaction in which the handler completed the run. Repeating it adds no second error."""
+        if self.state != "succeeded" or self.fence != end.fence:
+            return self
+        known = '"after_commit": true' in (self.errors or "")
+        errors = self.errors if known else with_error(self.errors, end.error, now)
+        result = next((each for each in (self.result, end.result) if each not in {None, NO_RESULT}), None)
+        return self._replace(reason=self.reason or end.reason, result=result, errors=errors)
+
+    def ended(self, outcome: str, reason: str | None, now: str) -> Run:
+        """The run ends, or is dead."""
+        return self._replace(state=outcome, reason=reason, ended_at=now, ready_at=None, retry_at=None)
+
+    def expired(self, now: str) -> Run:
+        """The run ends, because it did not begin in time."""
+        seconds = round(seconds_between(self.due_at, str(self.expires_at)), 3)
+        return self.ended("expired", f"expired: it could not begin within {seconds:.15g} s of its due time", now)
+
+    def cancelled(self, why: str, now: str, *, running: bool) -> Run:
+        """A user cancels the run. With `running`, a running one gets a stop request. Otherwise it continues."""
+        if self.state != "running":
+            return self.ended("cancelled", why, now)
+        return self._replace(cancel_requested=True, cancel_reason=self.cancel_reason or why) if running else self
+
+    # Recovery.
+
+    def lost(self, now: str) -> tuple[Literal["lose", "cancel", "poison"], Run]:
+        """The run has lost its worker. Returns the event, too."""
+        event = lose(self.losses, cancel_requested=self.cancel_requested)
+        if event == "cancel":
+            why = f"{self.cancel_reason or 'cancelled'} (its worker was lost meanwhile)"
+            return event, self.ended("cancelled", why, now)
+        errors = with_error(self.errors, entry(self.attempt, "WorkerLost", f"worker {self.owner} was lost"), now)
+        run = self._replace(attempt=self.attempt - 1, losses=self.losses + 1, errors=errors)
+        if event == "poison":
+            return event, run.ended("dead", f"poison: {run.losses} workers were lost while they ran it", now)
+        return event, run._replace(state="waiting", owner=None, fence=None, ready_at=now)
+
+    def recovered(
+        self,
+        now: str,
+        members: Mapping[int, tuple[bool, int]],
+        empty: Collection[str],
+        newest: Mapping[str, str],
+        after: float,
+    ) -> tuple[str, Run] | None:
+        """The run after it has lost its worker or its message, and the event. None if it needs no help (see `trouble`)."""
+        if self.state == "running":
+            return None if members.get(self.owner or 0, (False, 0))[0] else self.lost(now)
+        trouble = self.trouble(now, members, empty, newest, after)
+        if trouble is None:
+            return None
+        if trouble == "expire":
+            return trouble, self.expired(now)
+        return trouble, self.published_again(trouble, now)
+
+    def trouble(
+        self,
+        now: str,
+        schedulers: Mapping[int, tuple[bool, int]],
+        empty: Collection[str],
+        newest: Mapping[str, str],
+        after: float,
+    ) -> Literal["expire", "adopt", "missing"] | None:
+        """Whether a run that is not running needs help: it is too late to begin, or its message is lost.
+
+        schedulers: whether each scheduler is live, and up to which dispatch number the broker has confirmed its messages.
+        empty: the queues in which the broker has no message.
+        newest: when the latest running run of each queue was published.
+        after: the longest time, in seconds, that a message normally takes until its run begins. It doubles with each audit,
+            or a run could overtake its own slow message again and again.
+        """
+        if self.late(now):
+            return "expire"
+        if not self.idle or self.ready_at is not None:
+            return None
+        live, confirmed = schedulers.get(self.scheduler or 0, (False, -1))
+        if live and self.dispatch > confirmed:
+            return None  # the scheduler may still be publishing it
+        overdue = shifted(now, -after * 2**self.audits)
+        if self.state == "retrying":
+            return "missing" if str(self.retry_at) < overdue else None
+        if self.dispatch > confirmed:
+            return "adopt"
+        sent = self.sent
+        passed = newest.get(self.queue, "") > shifted(sent, after)
+        return "missing" if sent < overdue and (passed or self.queue in empty) else None
+
+    @property
+    def sent(self) -> str:
+        """The time when the run was last published."""
+        return str(self.dispatched_at or self.claimed_at)
+
+    def published_again(self, why: Literal["adopt", "missing", "given up"], now: str) -> Run:
+        """The run has lost its message, so a scheduler publishes another. A retry keeps its time."""
+        ready = min(filter(None, [self.ready_at, max(now, self.retry_at or now)]))
+        dispatch = (
+            0 if self.limits else self.dispatch
+        )  # it gives up its slot, so its message must not begin it any more
+        errors = with_error(self.errors, entry(self.attempt + 1, "MessageLost", LOST_MESSAGES[why]), now)
+        audits = min(self.audits + (why == "missing"), DOUBTS)
+        return self._replace(ready_at=ready, dispatch=dispatch, audits=audits, errors=errors)
+
+    def without_handler(self, seen: str | None, now: str, after: float) -> Run:
+        """A worker lacks the run's handler. The run is dead if no worker has had it for `after` seconds.
+
+        seen: when a worker last announced the handler.
+        """
+        if self.unknown_since is None:
+            return self._replace(unknown_since=now)
+        if max(self.unknown_since, seen or "") >= shifted(now, -after):
+            return self
+        why = f"no worker of queue {self.queue} has had handler {self.handler[:101]} for {after:.15g} s"
+        return self.ended("dead", f"unknown handler: {why}", now)
+
+    def set_back(self, now: str) -> Run:
+        """The store's clock was set back to `now`. A retry keeps its delay, counted from now."""
+        latest = [each for each in json.loads(self.errors or "[]") if each.get("type") != "MessageLost"][-1:]
+        failed = max([str(self.begun_at), *(str(error.get("at")) for error in latest)])
+        retry, ready = self.retry_at, self.ready_at
+        if retry and retry > failed > now:
+            retry = ready = shifted(now, seconds_between(failed, retry))
+        elif ready and self.state == "waiting":
+            ready = min(ready, now)
+        sent = self.dispatched_at and min(self.dispatched_at, now)
+        return self._replace(
+            claimed_at=min(str(self.claimed_at), now), dispatched_at=sent, retry_at=retry, ready_at=ready
+        )
+
+    # After its death.
+
+    def to_death(self) -> Death:
+        return Death(self.key, str(self.reason))
+
+    def redriven(self, by: str, args: str | None, now: str, ready: str) -> Run:
+        """The dead run runs again at `ready`, with all its attempts."""
+        entry = {"at": now, "by": by, "died_at": self.ended_at, "reason": self.reason, "attempts": self.attempt}
+        if args is not None:
+            entry["args"] = json.loads(self.args)
+        return Run(
+            *self[:9],
+            due_at=ready,
+            claimed_at=ready,
+            expires_at=expiry(ready, self.policy),
+            catchup=self.catchup,
+            missed=self.missed,
+            errors=self.errors,
+            lineage=json.dumps([*json.loads(self.lineage or "[]"), entry]),
+        )._replace(state="waiting", ready_at=ready, args=args or self.args)
+
+    def discarded(self, why: str, now: str) -> Run:
+        return self.ended("discarded", f"{why}; it died of: {self.reason}", now)
 
 
-class Death(NamedTuple):
-    """A run that has just failed for good."""
+def claimed(job: Any, tick: str, due: str, now: str) -> Run:
+    """A tick of a job as a new run. `job` has the columns of the job."""
+    who = (job.queue, job.handler, job.tenant, job.submitter, job.args, job.policy)
+    return Run(job.id, tick, "waiting", *who, due_at=due, claimed_at=now, expires_at=expiry(due, job.policy))
 
-    key: RunKey
-    reason: str
+
+def never_ran(job: Any, outcome: str, why: str, now: str, tick: str | None = None) -> Run:
+    """A tick that ends without a run: the job's next one, or with `tick` the first of a range."""
+    run = claimed(job, tick or job.scheduled_for, tick or job.next_run_at, now)
+    return run._replace(claimed_at=None).ended(outcome, why, now)
+
+
+def shifted(at: str, seconds: float) -> str:
+    """The time that many seconds later, within the years 1 to 9999."""
+    try:
+        return rfc3339(datetime.fromisoformat(at) + timedelta(seconds=seconds))
+    except OverflowError:
+        return "9999-12-31T23:59:59.999999Z" if seconds > 0 else "0001-01-01T00:00:00.000000Z"
+
+
+def seconds_between(start: str, end: str) -> float:
+    return (datetime.fromisoformat(end) - datetime.fromisoformat(start)).total_seconds()
+
+
+def expiry(due: str, policy: str | None) -> str | None:
+    """The time after which a run may not begin, from its job's policy (JSON text)."""
+    expires = json.loads(policy).get("expires") if policy else None
+    return None if expires is None else shifted(due, expires)
+
+
+def entry(attempt: int, kind: str, message: str) -> str:
+    """The entry for an interruption, as JSON text. Runs keep such entries among their errors."""
+    return json.dumps({"attempt": attempt, "type": kind, "message": message, "interruption": True})
+
+
+def unknown_to_worker(key: RunKey, fence: int, attempt: int, cancel_requested: bool) -> End:  # noqa: FBT001 - a column
+    """The end of an attempt that a worker does not know, because the answer to its begin was lost."""
+    kind: EndKind = "cancelled" if cancel_requested else "release"
+    return End(
+        key,
+        fence,
+        kind,
+        error=entry(attempt, "AnswerLost", "its worker did not get the store's answer"),
+        redispatch=True,
+    )
+
+
+def with_error(errors: str | None, error: str | None, now: str) -> str | None:
+    """Adds an error or an interruption to the errors of a run. All are JSON text.
+
+    An interruption replaces one of the same type just before it, so that they do not push out errors.
+    """
+    if error is None:
+        return errors
+    kept, new = json.loads(errors or "[]"), json.loads(error)
+    if "interruption" in new and kept and kept[-1].get("type") == new["type"]:
+        del kept[-1]
+    if len(kept) >= KEPT:
+        del kept[1]
+    return json.dumps([*kept, {**new, "at": now}], ensure_ascii=False)
+
+
+def pause_without_handler(unknown_after: float) -> float:
+    """The seconds until a worker that lacks a run's handler tries again. The run dies after `unknown_after` seconds."""
+    return min(UNKNOWN_SECONDS, max(1.0, unknown_after / 20))
+
+
+def with_limits(end: End, run: Run | None, limits: Iterable[StoredLimit]) -> End:
+    """A run with limits waits for its retry in the store, so that it passes them again."""
+    limited = run and any(each.covers(run.queue, run.handler, run.tenant) for each in limits)
+    return end._replace(redispatch=True) if limited and end.kind in {"retry", "snooze"} else end

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from rota.sched.model.run import Dispatch
+    from rota.sched.model.attempts import Dispatch
     from rota.sched.scheduler.depths import Depths
 
 LARGEST = 50

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
-from rota.sched.store.changing import Changing, carry_out
-from rota.sched.store.finding import find_job
-from rota.sched.store.limiting import Limiting, add_waits, change_limits
+from rota.sched.store.common.changes import Changing, carry_out
+from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.limits import Limiting, add_waits, change_limits
 from rota.sched.store.optional import Events, Notifications, SqlConnections
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView

@@ -29,12 +29,12 @@ if TYPE_CHECKING:
     from rota.sched.base.errors import Refused
     from rota.sched.base.ids import RunKey
     from rota.sched.model.access import Right
+    from rota.sched.model.attempts import Begins, End, Standing
     from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
     from rota.sched.model.edits import Change
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.model.limits import LimitChange
     from rota.sched.model.names import Clash, HandlerRow
-    from rota.sched.model.run import Begins, End, Standing
     from rota.sched.store.status import StatusView
     from rota.sched.store.transaction import Transaction
     from rota.sched.store.values import Claimed, Fired, NewMember, Swept
@@ -233,7 +233,7 @@ class Duties(Protocol):
     async def keep_house(self, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
         """Does periodic maintenance, such as dropping history that ended more than `keep` seconds ago. Returns log lines.
 
-        Before that, it finds the schedules that are overdue (`rota.sched.store.overdue`).
+        Before that, it finds the schedules that are overdue (`rota.sched.store.common.overdue`).
         Runs several transactions on `link` and may take minutes. Concurrent calls are safe.
         """
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, get_args
 
-from rota.sched.model.figures import COUNTERS, Lag, last_hour, percentiles, run_seconds, totals
-from rota.sched.model.ledger import seconds_between
+from rota.sched.model.metrics import COUNTERS, Lag, last_hour, percentiles, run_seconds, totals
+from rota.sched.model.run import seconds_between
 from rota.sched.model.states import OUTCOMES
 
 if TYPE_CHECKING:
@@ -87,10 +87,10 @@ class StatusView:
     republished: publishes that were repeated because the broker had not confirmed them.
     parked: messages in `rota.parked`, as last seen by a scheduler.
     estimated: the names of totals that are too large to count. A queue's `dead` is then a lower bound.
-    overdue: schedules without a successful run for longer than their `expect` (`rota.sched.store.overdue`).
+    overdue: schedules without a successful run for longer than their `expect` (`rota.sched.store.common.overdue`).
     last_death: the newest dead run. It died `age_s` seconds ago.
     limits: all limits, with the number of their active and held runs.
-    hour: the last hour, minute by minute (`rota.sched.model.figures.last_hour`).
+    hour: the last hour, minute by minute (`rota.sched.model.metrics.last_hour`).
     history: how long a day is kept (`keep_s`), the `oldest` day, and the days that are `late`.
     """
 

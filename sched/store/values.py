@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rota.sched.model.run import Death, Dispatch
+    from rota.sched.model.attempts import Death, Dispatch
     from rota.sched.model.states import MemberKind
 
 

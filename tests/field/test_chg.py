@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from field_app import ends_and_dies, mends
 from rota import Client, cron, every
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 from rota.sched.timing.schedule import Schedule
 
 FAR = datetime(2099, 1, 1, tzinfo=UTC)
@@ -17,7 +17,7 @@ FAR = datetime(2099, 1, 1, tzinfo=UTC)
 def test_chg_01_schedules_that_are_registered_repeatedly_stay_the_same_jobs(field):
     """They are registered fifty times, half of them after runs.
 
-    Without `left join rota.job j on j.name = i.name` in KNOWN (sched/store/postgres/submission.py), a repeated registration
+    Without `left join rota.job j on j.name = i.name` in KNOWN (sched/store/postgres/jobs/submit.py), a repeated registration
     returns an id that does not exist.
     """
     schedules = {
@@ -53,7 +53,7 @@ def test_chg_01_schedules_that_are_registered_repeatedly_stay_the_same_jobs(fiel
 def test_chg_03_a_schedule_goes_on_although_every_run_kills_its_worker(field):
     """The claim moves the schedule to its next tick. Runs play no part in that.
 
-    Without `moved` of ADVANCE (sched/store/postgres/firing.py), ticks that have ended are fired again and again.
+    Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), ticks that have ended are fired again and again.
     """
     field.start("scheduler")
     with Client.open(field.store) as client:
@@ -70,7 +70,7 @@ def test_chg_03_a_schedule_goes_on_although_every_run_kills_its_worker(field):
 def test_chg_03_a_schedule_goes_on_although_its_scheduler_dies_after_each_tick(house):
     """A hundred schedulers die between the end of a run and the claim of the next.
 
-    Without `moved` of ADVANCE (sched/store/postgres/firing.py), it fails like the test above.
+    Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), it fails like the test above.
     """
     job = house.job(when=Schedule(every=60, misfire="run_all"))
     house.submit(job)
@@ -94,7 +94,7 @@ def test_chg_04_a_sleeping_scheduler_notices_schedules_that_are_changed_from_out
     """The command line adds, replaces and removes schedules while the next due tick is far away.
 
     A scheduler keeps no schedules in memory, only the list of queues. Without `me.queues, me.parts` in `_poll`
-    (sched/store/postgres/scheduling.py), a schedule never fires if its queue is newer than the scheduler.
+    (sched/store/postgres/jobs/claim.py), a schedule never fires if its queue is newer than the scheduler.
     """
     field.open("mended")
     field.start("scheduler")

@@ -85,7 +85,7 @@ def test_crn_10_a_date_that_never_comes_is_rejected_when_the_schedule_is_created
 
 
 def test_crn_11_a_stored_schedule_that_never_fires_is_paused_with_a_reason(house):
-    """Without the `except` around `advance` (`add` in sched/store/postgres/firing.py), every claim fails."""
+    """Without the `except` around `advance` (`add` in sched/store/postgres/jobs/fire_schedules.py), every claim fails."""
     scheduler = house.join()
     bad, good = house.job(when=cron("0 0 1 1 *")), house.job()
     house.submit(bad, good)
@@ -176,7 +176,7 @@ CRONTAB = (
 
 
 def test_crn_23_each_line_of_a_real_crontab_is_imported_or_rejected_with_its_number():
-    """Without `user, _, rest` (`_entry` in cli/crontab.py), the user is read as the first word of the command."""
+    """Without `user, _, rest` (`_entry` in cli/commands/import_crontab.py), the user is read as the first word of the command."""
     done = CliRunner().invoke(app, ["import", "crontab", "-", "--system", "--dry-run", "--json"], input=CRONTAB)
     results = {row["line"]: row for row in map(json.loads, done.output.splitlines())}
     assert done.exit_code == 1

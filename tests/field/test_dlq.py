@@ -25,7 +25,7 @@ def set_policy(management, broker_url, pattern, **definition):
 
 
 def test_dlq_01_undeliverable_dead_letters_are_reported_and_arrive_later(make_rabbitmq, store_url, tmp_path):
-    """Without `leads_somewhere(publisher, DEAD)` in `_broker_checks` (cli/examine.py), doctor does not report them. Without
+    """Without `leads_somewhere(publisher, DEAD)` in `_broker_checks` (cli/commands/doctor.py), doctor does not report them. Without
     `publisher.declare()` there, they do not arrive.
     """
     # By default, the broker retries undeliverable dead letters only every three minutes.
@@ -80,7 +80,7 @@ def test_dlq_11_a_policy_that_would_delete_waiting_dead_letters_is_reported(
 
 def test_dlq_02_a_length_limit_on_the_queue_of_dead_letters_loses_no_dead_run(fleet, management):
     """A policy keeps ten dead letters and drops the others while no scheduler consumes them. Without `insert into rota.dead` in
-    FINISH (sched/store/postgres/working.py), the others would be lost.
+    FINISH (sched/store/postgres/jobs/begin_and_end.py), the others would be lost.
     """
     broker_url = fleet.env["ROTA_BROKER"]
     scheduler, worker = fleet.members
@@ -107,7 +107,7 @@ def test_dlq_02_a_length_limit_on_the_queue_of_dead_letters_loses_no_dead_run(fl
 
 def test_dlq_04_dlq_05_the_ledger_counts_attempts_and_headers_do_not_grow(fleet):
     """A service submits a job with 64 KiB of headers. The job dies and is redriven repeatedly, while a tool publishes copies of
-    its messages. Without `attempt = r.attempt + 1` in BEGIN (sched/store/postgres/working.py), it is retried for ever. If
+    its messages. Without `attempt = r.attempt + 1` in BEGIN (sched/store/postgres/jobs/begin_and_end.py), it is retried for ever. If
     `defer` (workers/messages.py) passed headers on, they would grow.
     """
     broker_url = fleet.env["ROTA_BROKER"]

@@ -41,7 +41,7 @@ def dead(field):
 def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothing(field):
     """Redrives run in pairs. About twenty are killed in the middle, and the last pair runs to the end.
 
-    Without `gone` of REDRIVE (sched/store/postgres/dead.py), redriven runs stay dead and are redriven again.
+    Without `gone` of REDRIVE (sched/store/postgres/jobs/redrive.py), redriven runs stay dead and are redriven again.
     """
     number, dice = 1500, random.Random(7)
     field.start("scheduler")
@@ -80,7 +80,7 @@ def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothi
 def test_dlq_08_redrives_of_a_poisoned_run_are_counted_and_can_be_limited(field):
     """All dead runs are redriven ten times. One of the hundred always fails.
 
-    Without `coalesce(i.lineage, '[]') ||` in REDRIVE (sched/store/postgres/dead.py), `max_redrives` never excludes it.
+    Without `coalesce(i.lineage, '[]') ||` in REDRIVE (sched/store/postgres/jobs/redrive.py), `max_redrives` never excludes it.
     """
     field.start("scheduler")
     field.start("worker")
@@ -113,7 +113,7 @@ def test_dlq_10_dead_runs_outlive_their_messages_and_all_history(field, manageme
     """Neither the queue of dead letters nor the table of dead runs has a limit of age or length.
 
     It fails with an `x-message-ttl` for DEAD in `shared_topology` (sched/broker/topology.py), or with a `delete from rota.dead`
-    in `drop_history` (sched/store/postgres/retention.py).
+    in `drop_history` (sched/store/postgres/upkeep/retention.py).
     """
     field.env |= {"ROTA_HISTORY_KEEP": "1d"}
     field.start("scheduler")

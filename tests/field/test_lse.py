@@ -9,7 +9,7 @@ import psycopg
 from field_app import blocks, hangs, hangs_in_a_thread, held, mends, swallows
 from rota import Client
 from rota.sched.broker.topology import work_queue
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 from rota.sched.store import open_store
 from rota.sched.timing.schedule import Schedule
 
@@ -23,7 +23,7 @@ LIVE = "select state = 'live' from rota.member where pid = %s order by id desc l
 
 
 def test_lse_01_a_killed_worker_neither_loses_nor_repeats_an_effect(field):
-    """Without REQUEUE (sched/store/postgres/duties.py), the run never begins again."""
+    """Without REQUEUE (sched/store/postgres/upkeep/sweep.py), the run never begins again."""
     field.start("scheduler")
     worker = field.start("worker")
     field.until_working()
@@ -43,7 +43,7 @@ def test_lse_01_a_killed_worker_neither_loses_nor_repeats_an_effect(field):
 
 
 def test_lse_18_every_run_ends_after_crashes_of_the_store_and_of_workers(make_postgres, broker_url, tmp_path):
-    """Without LOST (sched/store/postgres/duties.py), the runs of the killed worker stay in state running for ever."""
+    """Without LOST (sched/store/postgres/upkeep/sweep.py), the runs of the killed worker stay in state running for ever."""
     server = make_postgres()
     open_store(server.url).migrate()
     with closing(Field(server.url, broker_url, tmp_path)) as field:
@@ -123,7 +123,7 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
     """A worker with three runs is frozen past its lease, and wakes up while another worker is executing them. An idle worker is
     frozen as well, because only its first refused write is sure to be a heartbeat.
 
-    Without `r.fence = x.xfence` in FINISH (sched/store/postgres/working.py), the zombie's transaction ends the other worker's
+    Without `r.fence = x.xfence` in FINISH (sched/store/postgres/jobs/begin_and_end.py), the zombie's transaction ends the other worker's
     run.
     """
     field.env["ROTA_BROKER"] += "?heartbeat=2"  # the broker soon redelivers the messages of a frozen member
@@ -161,7 +161,7 @@ def test_lse_12_a_zombie_that_wakes_up_cannot_commit_end_or_retry_a_run(field):
 
 
 def test_lse_03_recovery_is_taken_over_when_its_scheduler_dies_in_the_middle(house, store_url):
-    """Without `skip locked` in TURN (sched/store/postgres/duties.py), the other schedulers wait for its lock."""
+    """Without `skip locked` in TURN (sched/store/postgres/upkeep/sweep.py), the other schedulers wait for its lock."""
     scheduler, worker, _, begun = house.started()
     house.bed.silence(worker)
     with closing(psycopg.connect(store_url)) as holder:
@@ -175,7 +175,7 @@ def test_lse_03_recovery_is_taken_over_when_its_scheduler_dies_in_the_middle(hou
 
 def test_lse_04_thousands_of_runs_without_a_live_owner_are_found(house):
     """They began months ago, and their handlers and queues are unknown. Their owners died long ago, so without LOST
-    (sched/store/postgres/duties.py) they would stay in state running for ever.
+    (sched/store/postgres/upkeep/sweep.py) they would stay in state running for ever.
     """
     scheduler = house.join()
     house.sql(
@@ -191,7 +191,7 @@ def test_lse_04_thousands_of_runs_without_a_live_owner_are_found(house):
 
 
 def test_lse_06_no_run_is_too_long_while_its_worker_is_alive(house):
-    """The run takes a month. Without `w.id is null` in LOST (sched/store/postgres/duties.py), recovery takes it from its
+    """The run takes a month. Without `w.id is null` in LOST (sched/store/postgres/upkeep/sweep.py), recovery takes it from its
     worker.
     """
     scheduler, _, _, begun = house.started()
@@ -202,7 +202,7 @@ def test_lse_06_no_run_is_too_long_while_its_worker_is_alive(house):
 
 
 def test_lse_09_a_run_whose_worker_was_lost_does_not_block_its_schedule(house):
-    """With `overlap=skip`, a live run blocks later ticks. Without REQUEUE (sched/store/postgres/duties.py), the lost run never
+    """With `overlap=skip`, a live run blocks later ticks. Without REQUEUE (sched/store/postgres/upkeep/sweep.py), the lost run never
     ends, and every later tick is skipped.
     """
     scheduler, lost, worker = house.join(), house.join("worker"), house.join("worker")
@@ -238,7 +238,7 @@ def cut_off(field, relay):
 
 
 def test_lse_13_a_worker_cut_off_from_the_store_loses_its_runs_and_rejoins_under_a_new_id(field):
-    """Without the fence in FINISH (sched/store/postgres/working.py), its transaction ends the other worker's run."""
+    """Without the fence in FINISH (sched/store/postgres/jobs/begin_and_end.py), its transaction ends the other worker's run."""
     with Relay(field.store) as relay:
         worker = cut_off(field, relay)
         field.start("worker")

@@ -41,7 +41,7 @@ SLEEPS = "select count(*) from rota.member where state = 'live' and wakes_at is 
 def test_mis_08_a_suspended_scheduler_is_late_by_at_most_one_poll(timed, clock):
     """While it is stopped, an hour passes for the store, but not for the scheduler's own timer.
 
-    Without `me.poll_at - ended` in `_poll` (sched/store/postgres/scheduling.py), the scheduler sleeps for the rest of the hour.
+    Without `me.poll_at - ended` in `_poll` (sched/store/postgres/jobs/claim.py), the scheduler sleeps for the rest of the hour.
     """
     scheduler = timed.start("scheduler")
     timed.start("worker")
@@ -62,7 +62,7 @@ def test_mis_08_a_suspended_scheduler_is_late_by_at_most_one_poll(timed, clock):
 
 
 def test_mis_10_a_weekly_interval_runs_once_a_week_although_the_scheduler_restarts_every_day(timed, clock):
-    """The scheduler starts six times in eight days. Without `moved` of ADVANCE (sched/store/postgres/firing.py), it claims old
+    """The scheduler starts six times in eight days. Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), it claims old
     ticks.
     """
     timed.start("worker")

@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sa
 from app import effect, flaky_effect, plain
 from rota import Client
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 from rota.sched.store import open_store
 
 from tests.field.relay import LostCommits, Relay
@@ -22,7 +22,7 @@ def test_pgc_01_everything_works_behind_a_pooler_in_transaction_mode(
 ):
     """All clients share five sessions, which the pooler lends for one transaction at a time. One scheduler is killed.
 
-    Without `connection.prepare_threshold = None` in `pooled` (sched/store/postgres/session.py), prepared statements are unknown.
+    Without `connection.prepare_threshold = None` in `pooled` (sched/store/postgres/connections/session.py), prepared statements are unknown.
     """
     pooler = make_pgbouncer(store=empty_store_url)
     open_store(pooler.url).migrate()
@@ -60,8 +60,8 @@ COMMITS = {
 
 
 def test_pgc_06_a_commit_whose_answer_is_lost_has_one_effect(store_url, broker_url, tmp_path):
-    """Without UNDO_REPEATED (sched/store/postgres/submission.py), a job runs twice. Some run never ends without `adopt` in LOST
-    (sched/store/postgres/duties.py), `redispatch=True` in `compare` (sched/store/postgres/working.py), or
+    """Without UNDO_REPEATED (sched/store/postgres/jobs/submit.py), a job runs twice. Some run never ends without `adopt` in LOST
+    (sched/store/postgres/upkeep/sweep.py), `redispatch=True` in `compare` (sched/store/postgres/jobs/begin_and_end.py), or
     `self._explain(attempt.job, standing)` (workers/pipeline.py).
     """
     with LostCommits(store_url, COMMITS, 2) as relay, fleet_on(store_url, broker_url, tmp_path) as fleet:
@@ -122,7 +122,7 @@ def test_repeated_short_outages_of_the_store_lose_no_job_and_end_no_process(stor
 def test_pgc_03_connections_to_a_store_that_became_read_only_are_closed(fleet):
     """After a failover, connections to the old primary may survive, but it refuses every write.
 
-    Without `errors.ReadOnlySqlTransaction` in `_LOST` (sched/store/postgres/link.py), they are used for ever.
+    Without `errors.ReadOnlySqlTransaction` in `_LOST` (sched/store/postgres/connections/link.py), they are used for ever.
     """
     database = fleet.value("select current_database()")
     fleet.db.execute(f"alter database {database} set default_transaction_read_only = on")
@@ -186,7 +186,7 @@ def go_back(fleet):
 
 
 def test_pgc_04_a_run_that_waits_again_after_a_failover_is_found_without_its_message(store_url, broker_url, tmp_path):
-    """Without the last branch of LOST (sched/store/postgres/duties.py), the run waits for ever."""
+    """Without the last branch of LOST (sched/store/postgres/upkeep/sweep.py), the run waits for ever."""
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.env["ROTA_RECONCILE_AFTER"] = "2"
         fleet.start("scheduler")
@@ -204,7 +204,7 @@ def test_pgc_04_a_run_that_waits_again_after_a_failover_is_found_without_its_mes
 
 
 def test_pgc_04_jobs_run_again_if_a_failover_lost_the_record_of_their_runs(fleet):
-    """The standby lags behind when it takes over, but the broker does not. CLAIM (sched/store/postgres/scheduling.py) depends on
+    """The standby lags behind when it takes over, but the broker does not. CLAIM (sched/store/postgres/jobs/claim.py) depends on
     nothing but the store, and no member remembers anything that would keep a job from running again.
     """
     scheduler, _ = fleet.members

@@ -1,4 +1,4 @@
-"""Locks in Postgres: lock order, deadlocks, and writes that come too late. The test of PGL-04 is in test_sgl.py."""
+"""Locks in Postgres: lock order, deadlocks, and writes that come too late. The test of PGL-04 is in test_sgl_several_schedulers.py."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import closing
 
 import psycopg
 from rota.sched.base.ids import RunKey
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 
 from tests.conftest import BOUND
 from tests.field.conftest import at_once
@@ -21,7 +21,7 @@ ALIVE = "select count(*) from pg_stat_activity where application_name = 'rota fi
 def test_pgl_01_writers_of_the_same_rows_lock_them_in_one_order(house):
     """Four workers begin and release the same 300 runs, each in a different order.
 
-    Without `sorted` in `begin` and `give_back` (sched/store/postgres/working.py), they deadlock.
+    Without `sorted` in `begin` and `give_back` (sched/store/postgres/jobs/begin_and_end.py), they deadlock.
     """
     scheduler = house.join()
     house.submit(*(house.job() for _ in range(300)))
@@ -45,7 +45,7 @@ def test_pgl_01_writers_of_the_same_rows_lock_them_in_one_order(house):
 
 
 def test_pgl_01_a_transaction_that_deadlocks_with_another_application_is_retried(house, store_url):
-    """Without the retry (`_can_retry` in sched/store/postgres/link.py), storing the ends of both runs fails."""
+    """Without the retry (`_can_retry` in sched/store/postgres/connections/link.py), storing the ends of both runs fails."""
     scheduler, worker = house.join(), house.join("worker")
     house.submit(house.job(), house.job())
     begun = sorted(house.begin(worker, *house.claim(scheduler)), key=lambda b: b.key)
@@ -72,7 +72,7 @@ def test_pgl_01_a_transaction_that_deadlocks_with_another_application_is_retried
 def test_pgl_03_a_confirm_that_comes_after_the_end_of_a_run_undoes_nothing(house):
     """Before their messages are confirmed, one run has ended and another one is running. Then their scheduler is lost.
 
-    Without `r.state = 'running'` in LOST (sched/store/postgres/duties.py), the running one is dispatched again.
+    Without `r.state = 'running'` in LOST (sched/store/postgres/upkeep/sweep.py), the running one is dispatched again.
     """
     old, other, worker = house.join(), house.join(), house.join("worker")
     house.submit(house.job(), house.job())

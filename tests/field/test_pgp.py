@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import psycopg
-from rota.cli.examine import examine
+from rota.cli.commands.doctor import examine
 from rota.sched.member.settings import Settings
 
 
 def test_pgp_01_doctor_reports_dead_rows_and_the_session_that_keeps_them(house, store_url, monkeypatch):
-    """Without the first select of HOLDERS (sched/store/postgres/health.py), the session is not named. Without `old or` in
+    """Without the first select of HOLDERS (sched/store/postgres/reading/doctor.py), the session is not named. Without `old or` in
     `_bloat` (in the same file), the check passes, because a vacuum has just run, although it could not remove the rows.
     """
-    monkeypatch.setattr("rota.sched.store.postgres.health.OLD_SECONDS", 0.0)
+    monkeypatch.setattr("rota.sched.store.postgres.reading.doctor.OLD_SECONDS", 0.0)
     with psycopg.connect(store_url, application_name="pg_dump") as dump:
         dump.execute("begin isolation level repeatable read; select 1")
         for _ in range(200):

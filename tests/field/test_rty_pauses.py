@@ -7,7 +7,7 @@ import pytest
 from field_app import fails
 from rota import Client, Retry, after
 from rota.sched.broker.topology import delay_seconds
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 
 
 @pytest.mark.parametrize("attempt", [16, 17, 40, 46, 47, 63, 64, 1024, 1025, 1999])

@@ -10,14 +10,14 @@ import pika
 import psycopg
 import pytest
 from rota import Client, __version__
-from rota.cli.examine import examine
+from rota.cli.commands.doctor import examine
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.rabbitmq import policies
 from rota.sched.broker.topology import delay_route
 from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
-from rota.sched.store.postgres.days import make_history
-from rota.sched.store.postgres.health import id_check
+from rota.sched.store.postgres.history_days import make_history
+from rota.sched.store.postgres.reading.doctor import id_check
 
 from tests.conftest import BOUND, NEXT
 from tests.field.broker import channel

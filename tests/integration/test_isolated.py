@@ -16,8 +16,8 @@ import pytest
 from rota import Client
 from rota.sched.base.ids import RunKey
 from rota.sched.member.settings import Settings
+from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
-from rota.sched.model.run import Begun
 from rota.workers import isolated
 from rota.workers.attempt import Attempt, Job, judge
 from rota.workers.isolated import CannotStart, Isolated, ProcessDied

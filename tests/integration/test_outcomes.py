@@ -10,8 +10,8 @@ import pytest
 from rota import Client, after
 from rota.sched.base.durations import rfc3339
 from rota.sched.broker.work import encode
+from rota.sched.model.attempts import Dispatch
 from rota.sched.model.job import Call
-from rota.sched.model.run import Dispatch
 
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 from rota import __version__
-from rota.sched.store.postgres import schema
+from rota.sched.store.postgres import versions as schema
 
 from tests import previous, trust
 from tests.conftest import BOUND, ROOT, create_roles, grant_rights

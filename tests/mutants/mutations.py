@@ -12,23 +12,23 @@ DISPATCH = "sched/scheduler/dispatch.py"
 COLLECTOR = "sched/scheduler/collector.py"
 SCHEDULER = "sched/scheduler/service.py"
 WATERMARK = "sched/store/watermark.py"
-SCHEDULING = "sched/store/postgres/scheduling.py"
-WORKING = "sched/store/postgres/working.py"
+SCHEDULING = "sched/store/postgres/jobs/claim.py"
+WORKING = "sched/store/postgres/jobs/begin_and_end.py"
 HEARTBEAT = "sched/member/heartbeat.py"
-DAYS = "sched/store/postgres/days.py"
-DUTIES = "sched/store/postgres/duties.py"
-MEMBERS = "sched/store/postgres/members.py"
-DEAD = "sched/store/postgres/dead.py"
-FIRING = "sched/store/postgres/firing.py"
-TURNS = "sched/store/postgres/turns.py"
-CHANGING = "sched/store/postgres/changing.py"
-CHANGES = "sched/store/changing.py"
+DAYS = "sched/store/postgres/history_days.py"
+DUTIES = "sched/store/postgres/upkeep/sweep.py"
+MEMBERS = "sched/store/postgres/upkeep/members.py"
+DEAD = "sched/store/postgres/jobs/redrive.py"
+FIRING = "sched/store/postgres/jobs/fire_schedules.py"
+TURNS = "sched/store/postgres/jobs/admission.py"
+CHANGING = "sched/store/postgres/jobs/changes.py"
+CHANGES = "sched/store/common/changes.py"
 EDIT = "sched/timing/edit.py"
-SHARED = "sched/store/postgres/text.py"
+SHARED = "sched/store/postgres/fragments.py"
 PIPELINE = "workers/pipeline.py"
 MESSAGES = "workers/messages.py"
 EVENTS = "sched/gateway/events.py"
-LANES = "sched/store/postgres/lanes.py"
+LANES = "sched/store/postgres/jobs/lanes.py"
 TRANSACTION = "workers/transaction.py"
 CHILD = "workers/child.py"
 ISOLATED = "workers/isolated.py"
@@ -167,7 +167,7 @@ MUTATIONS = (
     Mutation(
         "doubtful-runs-are-not-ready",
         3,
-        (Edit("sched/model/ledger.py", "store's answer\"),\n        redispatch=True,", "store's answer\"),"),),
+        (Edit("sched/model/run.py", "store's answer\"),\n        redispatch=True,", "store's answer\"),"),),
         (CONFORMANCE + "test_runs_begun_without_a_response_are_handed_back",),
     ),
     # Rule 4: sweeps always look for runs to adopt.

@@ -13,11 +13,11 @@ import pytest
 from psycopg import sql
 from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
-from rota.sched.model.ledger import shifted
 from rota.sched.model.limits import NEVER
-from rota.sched.store.postgres import scheduling
-from rota.sched.store.postgres.lanes import START
-from rota.sched.store.postgres.text import WAKE_CHANNEL
+from rota.sched.model.run import shifted
+from rota.sched.store.postgres.fragments import WAKE_CHANNEL
+from rota.sched.store.postgres.jobs import claim
+from rota.sched.store.postgres.jobs.lanes import START
 
 pytest.register_assert_rewrite("rota.sched.store.conformance")
 
@@ -114,6 +114,6 @@ def heard(ear: psycopg.Connection[Any], house: PostgresHouse) -> list[str]:
 def house(store_url: str, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[PostgresHouse]:
     """Each scheduler claims from all partitions, unless the test is marked `shared`."""
     if request.node.get_closest_marker("shared") is None:
-        monkeypatch.setattr(scheduling, "share", lambda *_: range(PARTITIONS))
+        monkeypatch.setattr(claim, "share", lambda *_: range(PARTITIONS))
     with closing(PostgresTestbed(store_url)) as bed, closing(PostgresHouse(bed)) as house:
         yield house

@@ -4,9 +4,9 @@ import pytest
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
+from rota.sched.model.attempts import End
 from rota.sched.model.edits import Trigger
-from rota.sched.model.ledger import Run, shifted
-from rota.sched.model.run import End
+from rota.sched.model.run import Run, shifted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Once, every

@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from rota import App, AsyncClient, Client, Submission, after
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 

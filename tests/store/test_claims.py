@@ -19,10 +19,10 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.edits import Pause, Resume, Update
 from rota.sched.scheduler.depths import Depths
 from rota.sched.scheduler.dispatch import Dispatcher
-from rota.sched.store.postgres import scheduling
-from rota.sched.store.postgres.lanes import TRAIL, LaneBook
-from rota.sched.store.postgres.link import drive
-from rota.sched.store.postgres.text import HELD, SLOT_NOTE, WAKE_CHANNEL
+from rota.sched.store.postgres.connections.link import drive
+from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
+from rota.sched.store.postgres.jobs import claim as scheduling
+from rota.sched.store.postgres.jobs.lanes import TRAIL, LaneBook
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -258,7 +258,7 @@ def test_schedulers_share_jobs_and_take_over_from_one_that_leaves(house):
 
 @pytest.mark.shared
 def test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once(house):
-    """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/scheduling.py), they wait for up to a minute."""
+    """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/jobs/claim.py), they wait for up to a minute."""
     one, other = house.join(), house.join()
 
     def fired() -> int:
@@ -286,7 +286,7 @@ create trigger deadlock before {} for each row execute function deadlock();
 
 
 def test_a_claim_repeated_after_a_deadlock_returns_all_its_runs(house):
-    """Without `taken` of `SchedulerState` (sched/store/postgres/scheduling.py) the due job waits until it is missed."""
+    """Without `taken` of `SchedulerState` (sched/store/postgres/jobs/claim.py) the due job waits until it is missed."""
     scheduler, worker = house.join(), house.join("worker")
     again, due = house.job(), house.job()
     house.submit(again)

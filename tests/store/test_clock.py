@@ -70,7 +70,7 @@ async def test_a_member_logs_a_jump_of_the_stores_clock(clock, caplog):
 
 
 def test_the_status_counts_runs_that_began_after_the_clock_was_set_back(clock):
-    """Without `turn.low <=` in TURN (sched/store/postgres/duties.py) it misses them until the clock has caught up."""
+    """Without `turn.low <=` in TURN (sched/store/postgres/upkeep/sweep.py) it misses them until the clock has caught up."""
     with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
         scheduler, worker = house.join(), house.join("worker")
         for running in (1, 2):

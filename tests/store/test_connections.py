@@ -18,9 +18,9 @@ from rota.sched.client.client import AsyncClient, Client
 from rota.sched.handlers.app import App
 from rota.sched.model.request import new_job
 from rota.sched.store import open_store
-from rota.sched.store.postgres import link as postgres_link
+from rota.sched.store.postgres.connections import link as postgres_link
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.shared import SharedLink
+from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once, after
 

@@ -19,7 +19,7 @@ import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.model.edits import Pause, Resume, Trigger, Update
 from rota.sched.store.conformance import House
-from rota.sched.store.postgres.text import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.timing.schedule import Schedule, cron, every
 from rota.sched.timing.ticks import next_tick
 
@@ -92,7 +92,7 @@ async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
 
 @pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
 async def test_changes_neither_lose_a_tick_nor_make_runs_overlap(year, overlap):
-    """Without `union all select '{JOB}' || {job_id}` in `gates` (sched/store/postgres/text.py) a tick that waits for its jitter overlaps a live run."""
+    """Without `union all select '{JOB}' || {job_id}` in `gates` (sched/store/postgres/fragments.py) a tick that waits for its jitter overlaps a live run."""
     draw = random.Random(overlap)
 
     def hold(_):
@@ -157,7 +157,7 @@ async def test_a_change_after_the_clock_was_set_back_repeats_no_tick(year):
 
 
 def test_changes_wake_a_sleeping_scheduler_only_if_needed(house):
-    """Without WAKE (sched/store/postgres/changing.py) only the next poll would find the jobs, seconds later."""
+    """Without WAKE (sched/store/postgres/jobs/changes.py) only the next poll would find the jobs, seconds later."""
     scheduler = house.join()
     job = house.job(when=every("30d"))
     house.submit(job)
@@ -210,7 +210,7 @@ def test_correcting_a_broken_schedule_resumes_it(house):
 def test_concurrent_changes_and_claims_neither_lose_nor_repeat_a_tick(house):
     """Two schedulers claim while a third connection changes. Both schedules have a tick at each full second.
 
-    Without `for update` in LOCK (sched/store/postgres/changing.py) a change also settles ticks that are being claimed.
+    Without `for update` in LOCK (sched/store/postgres/jobs/changes.py) a change also settles ticks that are being claimed.
     """
     start = datetime.now(UTC).replace(microsecond=0)
     schedules = [every(1, start=start, misfire="run_all"), every(0.5, start=start, misfire="run_all")]

@@ -13,8 +13,9 @@ from alembic import command
 from alembic.script import ScriptDirectory
 from rota import NotMigrated, Unreachable
 from rota.sched.store import open_store
-from rota.sched.store.postgres import health, migrate, migrations, schema
+from rota.sched.store.postgres import migrate, migrations, versions
 from rota.sched.store.postgres.migrate import _config
+from rota.sched.store.postgres.reading import doctor
 from servers import process
 
 from tests.conftest import BOUND
@@ -73,11 +74,11 @@ def test_the_latest_migration_can_be_reverted_and_repeated(store_url):
 
 
 def test_the_code_names_its_latest_migration():
-    assert schema.REQUIRED <= schema.LATEST == ScriptDirectory.from_config(_config()).get_current_head()
+    assert versions.REQUIRED <= versions.LATEST == ScriptDirectory.from_config(_config()).get_current_head()
 
 
 def test_a_release_accepts_the_next_series_and_refuses_the_one_after(store_url):
-    following, later = (f"{schema.series(schema.LATEST) + step:02}01" for step in (1, 2))
+    following, later = (f"{versions.series(versions.LATEST) + step:02}01" for step in (1, 2))
     store = open_store(store_url)
     with psycopg.connect(store_url, autocommit=True) as db, closing(store.link("test")) as link:
         db.execute("update rota.migration set version_num = %s", [following])
@@ -89,7 +90,7 @@ def test_a_release_accepts_the_next_series_and_refuses_the_one_after(store_url):
 
 
 def test_doctor_warns_of_a_missing_migration_that_members_do_not_need(store_url, monkeypatch):
-    monkeypatch.setattr(health, "LATEST", "9999")
+    monkeypatch.setattr(doctor, "LATEST", "9999")
     store = open_store(store_url)
     with closing(store.link("test")) as link:
         first, *others = link.run(store.checkup())
@@ -120,11 +121,11 @@ def test_others_can_use_a_table_while_a_migration_waits_for_it(empty_store_url, 
             assert process.wait_until(lambda: member.execute(waiting).fetchone(), BOUND, every=0.02)
             member.execute(f"set lock_timeout = '{BOUND}s'")
             member.execute("select from rota.history")
-        assert migration.result(BOUND) == schema.LATEST
+        assert migration.result(BOUND) == versions.LATEST
 
 
 def test_a_migration_that_gets_no_lock_gives_up_and_changes_nothing(empty_store_url, report, monkeypatch):
     monkeypatch.setattr(migrate, "TRIES", 1)
     with pytest.raises(Unreachable, match="could not lock its tables"):
         open_store(empty_store_url).migrate()
-    assert report.execute(schema.VERSION).fetchone() == ("0020",)
+    assert report.execute(versions.VERSION).fetchone() == ("0020",)

@@ -10,13 +10,16 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 import pytest
 from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
+from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
-from rota.sched.model.run import End
-from rota.sched.store.postgres import duties as sweeping
-from rota.sched.store.postgres import queues, reading, scheduling, timekeeping, turns, working
-from rota.sched.store.postgres.scheduling import CLAIM, POLL, READY
-from rota.sched.store.postgres.session import Session
-from rota.sched.store.postgres.text import HELD, array
+from rota.sched.store.postgres.connections.session import Session
+from rota.sched.store.postgres.fragments import HELD, array
+from rota.sched.store.postgres.jobs import admission, begin_and_end
+from rota.sched.store.postgres.jobs import claim as scheduling
+from rota.sched.store.postgres.jobs.claim import CLAIM, POLL, READY
+from rota.sched.store.postgres.reading import lists
+from rota.sched.store.postgres.upkeep import clock_changes, unused_queues
+from rota.sched.store.postgres.upkeep import sweep as sweeping
 from rota.sched.store.transaction import Query, transaction
 
 if TYPE_CHECKING:
@@ -134,7 +137,7 @@ def test_hot_statements_use_their_indexes_on_a_full_store(house, keys):
     }
     ready = Plan(house, _alone(READY, {"member": member, "limit": 50, "per_lane": 50, **lanes}))
     assert "run_ready" in ready.indexes("run")
-    zones = Plan(house, timekeeping.recompute(timekeeping.OUTDATED, ""))
+    zones = Plan(house, clock_changes.recompute(clock_changes.OUTDATED, ""))
     assert zones.indexes("job") == {"job_zone_data"}
     assert zones.buffers < 10
 
@@ -158,7 +161,7 @@ def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(house):
     house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
     house.sql(JOBS, "mail", 100_000, 20_000)
     house.sql("analyze rota.job")
-    plan = Plan(house, _alone(queues.UNUSED))
+    plan = Plan(house, _alone(unused_queues.UNUSED))
     assert "job" not in plan.scanned_whole()
     assert plan.buffers < 5 * PARTITIONS  # one index lookup for each lane
 
@@ -170,7 +173,7 @@ def test_a_job_in_any_index_keeps_its_queue(house, state):
     house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
     house.sql(JOBS, "mail", 100_000, 1)
     house.sql(f"update rota.job set {state}")
-    assert {name for (name,) in house.sql(queues.UNUSED)} & {"mail", "unused"} == {"unused"}
+    assert {name for (name,) in house.sql(unused_queues.UNUSED)} & {"mail", "unused"} == {"unused"}
 
 
 def test_statistics_of_an_empty_store_cause_no_full_scans(house):
@@ -208,7 +211,7 @@ def test_outdated_statistics_do_not_slow_down_batches(house):
 
 
 def test_a_new_store_claims_as_fast_as_an_old_one(house):
-    """The statistics are from a time when the store was nearly empty. Without SAME_JOB (sched/store/postgres/text.py), each claim
+    """The statistics are from a time when the store was nearly empty. Without SAME_JOB (sched/store/postgres/fragments.py), each claim
     compared each of its jobs with all stored ones.
     """
     member = house.join()
@@ -257,8 +260,8 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
     def costs(first, last):
         house.sql(HOLD, limits, first, last)
         house.sql("analyze rota.run")
-        lanes = Plan(house, _alone(turns.LANES, {"most": 500, "after": ""}))
-        admit = Plan(house, _alone(turns.ADMIT, {"member": member, "lanes": [limits], "numbers": [10]}))
+        lanes = Plan(house, _alone(admission.LANES, {"most": 500, "after": ""}))
+        admit = Plan(house, _alone(admission.ADMIT, {"member": member, "lanes": [limits], "numbers": [10]}))
         assert admit.root["Actual Rows"] == 10
         for plan in (lanes, admit):
             assert not plan.scanned_whole() & {"run"}
@@ -271,7 +274,7 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
 def test_outdated_statistics_do_not_stall_sweeps(house):
     """Sweeps share a connection with claims, so a slow sweep stops all claims. With statistics that showed a single run, one
     statement read all runs for each run of its batch, and took half a minute. Without SAME_RUN and a materialized `x` in `_locked`
-    (sched/store/postgres/duties.py), this test exceeds the time limit of statements.
+    (sched/store/postgres/upkeep/sweep.py), this test exceeds the time limit of statements.
     """
     member, worker, store = house.join(), house.join("worker"), house.store
     house.sql(RUNS, 2_000)
@@ -296,7 +299,7 @@ def test_outdated_statistics_do_not_stall_sweeps(house):
 
 
 def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monkeypatch):
-    """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/scheduling.py) each one reads all dead rows."""
+    """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/jobs/claim.py) each one reads all dead rows."""
     monkeypatch.setattr(scheduling, "DEEP", timedelta(seconds=0))
     member = house.join()
     house.sql("insert into rota.queue (name) values ('mail')")
@@ -349,8 +352,8 @@ def _alone(sql: str, params: Any = None) -> Any:
 
 
 def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url):
-    """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/text.py), or if TURN
-    (duties.py) did not move its low watermark, these statements would read them all.
+    """While the snapshot is open, deleted rows cannot be vacuumed. Without ALIVE (sched/store/postgres/fragments.py), or if TURN
+    (sweep.py) did not move its low watermark, these statements would read them all.
     """
     scheduler, worker = house.join(), house.join("worker")
     house.sql("insert into rota.queue (name) values ('mail') on conflict do nothing")
@@ -373,11 +376,11 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, stor
         txns = {
             "sweep": house.store.sweep(60, [], 0),
             "lost": _alone(sweeping.LOST, {"empty": [], "after": 3600}),
-            "owned": _alone(working.OWNED, {"member": worker, **held}),
-            "runs": _alone(reading.STATUS_RUNS),
-            "oldest": _alone(reading.STATUS_OLDEST, seen),
-            "due": _alone(reading.STATUS_DUE, {**seen, "each": 10_001}),
-            "scheduled": _alone(reading.STATUS_SCHEDULED, {**seen, "each": 10_001}),
+            "owned": _alone(begin_and_end.OWNED, {"member": worker, **held}),
+            "runs": _alone(lists.STATUS_RUNS),
+            "oldest": _alone(lists.STATUS_OLDEST, seen),
+            "due": _alone(lists.STATUS_DUE, {**seen, "each": 10_001}),
+            "scheduled": _alone(lists.STATUS_SCHEDULED, {**seen, "each": 10_001}),
         }
         return {name: Plan(house, txn).buffers for name, txn in txns.items()}
 
@@ -401,7 +404,7 @@ def test_sweeps_and_status_skip_dead_rows_that_an_old_snapshot_keeps(house, stor
 
 
 def test_the_low_watermark_stays_below_claims_that_commit_late(house, store_url):
-    """Its runs are dated from its start. Without `5 min` in TURN (sched/store/postgres/duties.py) sweeps and status miss them."""
+    """Its runs are dated from its start. Without `5 min` in TURN (sched/store/postgres/upkeep/sweep.py) sweeps and status miss them."""
     scheduler = house.join()
     with psycopg.connect(store_url) as late:
         params = {"scheduler": scheduler, "worker": None, "n": 2, "ago": "4 min"}

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import psycopg
 from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import ALIVE, ELSEWHERE, DeadFilter, Redrive
-from rota.sched.model.run import End
-from rota.sched.store.postgres.text import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -143,7 +143,7 @@ def test_paused_jobs_are_not_due(house):
 
 
 def test_large_totals_are_marked_as_estimates(house, monkeypatch):
-    monkeypatch.setattr("rota.sched.store.postgres.reading.COUNTED", 2)
+    monkeypatch.setattr("rota.sched.store.postgres.reading.lists.COUNTED", 2)
     house.submit(*(house.job() for _ in range(5)))
     view = house.run(house.store.status())
     assert {"jobs.scheduled", "jobs.due"} <= set(view.estimated)
@@ -230,7 +230,7 @@ def test_expires_counts_from_the_time_when_a_redriven_run_is_ready(house):
 
 
 def test_the_status_shows_the_last_death_and_the_dead_runs_of_each_queue(house, monkeypatch):
-    monkeypatch.setattr("rota.sched.store.postgres.reading.COUNTED_DEAD", 3)
+    monkeypatch.setattr("rota.sched.store.postgres.reading.lists.COUNTED_DEAD", 3)
     house.submit(house.job(queue="other"), house.job())
     assert house.run(house.store.status()).last_death is None
     house.sql(DEAD, 10, 5)

@@ -8,12 +8,12 @@ from datetime import UTC, datetime, timedelta
 
 import psycopg
 import pytest
+from rota.sched.model.attempts import End
 from rota.sched.model.job import KEY_SECONDS
-from rota.sched.model.run import End
 from rota.sched.store import open_store
 from rota.sched.store.conformance import House
-from rota.sched.store.postgres import retention
-from rota.sched.store.postgres.days import make_history
+from rota.sched.store.postgres.history_days import make_history
+from rota.sched.store.postgres.upkeep import retention
 
 from tests.clock import clock_of
 from tests.field.conftest import make_role  # noqa: F401 - a fixture
@@ -64,7 +64,7 @@ def test_an_old_day_is_dropped_and_newer_days_stay(house):
 
 
 def test_an_old_day_is_kept_while_someone_reads_history(house, reader):
-    """Without READER (sched/store/postgres/retention.py) each round requests a lock, and ending runs wait behind it for 0.1 s."""
+    """Without READER (sched/store/postgres/upkeep/retention.py) each round requests a lock, and ending runs wait behind it for 0.1 s."""
     *_, begun = house.started()
     old_day(house)
     reader.execute(READ)

@@ -15,7 +15,7 @@ from rota import App
 from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
-from rota.sched.store.postgres.commands import ending
+from rota.sched.store.postgres.connections.ending_commands import ending
 from rota.workers.attempt import Attempt, Job, judge
 from rota.workers.context import RunContext
 from rota.workers.pools import Pools

@@ -7,7 +7,7 @@ from contextlib import closing
 import psycopg
 import pytest
 from psycopg import sql
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 from rota.sched.store import open_store
 from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Schedule

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
-from rota.cli.dev import recover
-from rota.cli.picture import picture
-from rota.sched.model.run import End
+from rota.cli.commands.dev import recover
+from rota.cli.render.status import picture
+from rota.sched.model.attempts import End
 from rota.sched.store.conformance.sql import SqlTestbed, house  # noqa: F401 - a fixture
 from rota.sched.store.sql.tables import VERSION
 

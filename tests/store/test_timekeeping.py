@@ -7,9 +7,9 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from rota.sched.model.run import End
+from rota.sched.model.attempts import End
 from rota.sched.store.conformance import House
-from rota.sched.store.postgres import timekeeping
+from rota.sched.store.postgres.upkeep import clock_changes
 from rota.sched.timing.schedule import Once, cron, every
 from rota.sched.timing.ticks import first_tick
 
@@ -46,7 +46,7 @@ def recompute(house):
     """Recomputes all batches. Returns the number of jobs whose due time changed."""
     moved, after = 0, ""
     while after is not None:
-        after, jobs = house.run(timekeeping.recompute(timekeeping.OUTDATED, after))
+        after, jobs = house.run(clock_changes.recompute(clock_changes.OUTDATED, after))
         moved += len(jobs)
     return moved
 
@@ -145,7 +145,7 @@ async def mend(house):
 
 
 async def test_schedules_and_retries_do_not_wait_after_the_clock_was_a_day_ahead(year):
-    """Without `follow_clock` (sched/store/postgres/timekeeping.py) all of them wait for a day."""
+    """Without `follow_clock` (sched/store/postgres/upkeep/clock_changes.py) all of them wait for a day."""
     house, clock = year.house, year.clock
     await year.begin()
     often, regular, daily = year.submit(every(5)), year.submit(cron("*/20 * * * *")), year.submit(cron("0 2 * * *"))

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 import pytest
 from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Cancel
-from rota.sched.model.run import End
-from rota.sched.store.postgres.text import WAKE_CHANNEL
+from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.timing.schedule import Schedule
 
 from tests.conftest import BOUND

@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 from rota.sched.base.errors import NotFound, RunFailed, TimedOut, Unreachable, UsageError
 from rota.sched.client.client import AsyncClient, Client
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
-from rota.sched.model.run import End
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.timing.schedule import Once, Schedule

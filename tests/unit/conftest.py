@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.broker.work import Work
-from rota.sched.model.run import Begun
+from rota.sched.model.attempts import Begun
 from rota.workers.attempt import Attempt, Job
 
 if TYPE_CHECKING:

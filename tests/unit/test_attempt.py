@@ -10,9 +10,9 @@ from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.base.storable import clean, clean_json
 from rota.sched.handlers.app import App, Cancel, NoRetry, RetryAfter, Snooze
+from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
 from rota.sched.model.request import JSON_LIMIT
-from rota.sched.model.run import Begun
 from rota.workers.attempt import Attempt, Job, describe, judge
 
 TICK = "2026-01-01T00:00:00.000000Z"

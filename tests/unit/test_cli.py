@@ -9,13 +9,13 @@ from types import SimpleNamespace
 
 import pytest
 from rich.text import Text
-from rota.cli import output
-from rota.cli.dead import _Report
+from rota.cli.commands.preview import answer
+from rota.cli.commands.redrive import _Report
 from rota.cli.logs import JsonFormatter, LineFormatter
 from rota.cli.main import app
-from rota.cli.picture import Rates
-from rota.cli.preview import answer
-from rota.cli.top import screen
+from rota.cli.render import output
+from rota.cli.render.status import Rates
+from rota.cli.top.terminal import screen
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable
 from typer.testing import CliRunner

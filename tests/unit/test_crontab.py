@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from rota.cli.crontab import Entry, Remark, read_crontab
+from rota.cli.commands.import_crontab import Entry, Remark, read_crontab
 from rota.cli.main import app
 from typer.testing import CliRunner
 

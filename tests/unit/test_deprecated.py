@@ -159,7 +159,7 @@ def test_load_says_whether_its_limit_has_left_out_schedules(sandbox, rota):
 
 
 def test_top_takes_a_broker(rota, monkeypatch):
-    monkeypatch.setattr("rota.cli.top.follow", lambda *_: None)
+    monkeypatch.setattr("rota.cli.top.terminal.follow", lambda *_: None)
     assert rota("top", "--broker", "amqp://rota:secret@mq/") == ([], "")
 
 

@@ -10,7 +10,7 @@ from rota.sched.base.errors import Unreachable
 from rota.sched.base.ids import new_job_id
 from rota.sched.broker.messages import Publish
 from rota.sched.member.stats import Stats
-from rota.sched.model.run import Dispatch
+from rota.sched.model.attempts import Dispatch
 from rota.sched.scheduler.depths import Depths
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.service import Scheduler

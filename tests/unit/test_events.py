@@ -7,7 +7,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import new_job_id
 from rota.sched.broker.messages import Publish
 from rota.sched.gateway import events, schemas
-from rota.sched.store.postgres.events import TRIGGERS
+from rota.sched.store.postgres.upkeep.events import TRIGGERS
 from rota.sched.store.values import ALWAYS_ON, Event
 
 from tests.unit.conftest import TICK

@@ -10,7 +10,8 @@ from typing import get_args
 import pytest
 import rota.cli.web
 from packaging.requirements import Requirement
-from rota.cli import console, dev
+from rota.cli.commands import dev
+from rota.cli.commands import web as console
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.member import monitor

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 from rota import App, Breaker, Each, Limit, Retry, RetryAfter, UsageError
+from rota.sched.model.admission import Lane, Slot, plan
 from rota.sched.model.limits import SetLimit, StoredLimit, per_second, rate_text, rules_text
-from rota.sched.model.turns import Lane, Slot, plan
 from rota.workers.attempt import FORGIVEN, judge
 
 from tests.unit.conftest import a_delivered_attempt

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.base.errors import UsageError
 from rota.sched.broker.work import Work, decode, encode
-from rota.sched.model.run import Dispatch
+from rota.sched.model.attempts import Dispatch
 
 JOB, TICK = "0199c1d2-7b31-7c0e-8000-000000000001", "2026-11-30T02:00:00.000000Z"
 GOOD = {"v": 1, "job_id": JOB, "scheduled_for": TICK, "dispatch": 7, "handler": "h", "args": {}, "tenant": None}

@@ -1,7 +1,7 @@
 """The text of `rota status`: deaths stand out, and every line fits the terminal."""
 
 import pytest
-from rota.cli.picture import picture
+from rota.cli.render.status import picture
 from rota.sched.base.ids import new_job_id
 from rota.sched.store.status import StatusView
 

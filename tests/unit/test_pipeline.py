@@ -11,7 +11,7 @@ from rota.sched.broker.topology import MAX_DELAY, delay_route
 from rota.sched.handlers.app import Handler
 from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
-from rota.sched.model.run import Begins, Standing
+from rota.sched.model.attempts import Begins, Standing
 from rota.workers import pipeline as module
 from rota.workers.pipeline import DOUBT_SECONDS, Pipeline
 

@@ -11,7 +11,7 @@ from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.broker import work as message
 from rota.sched.gateway import schemas
 from rota.sched.handlers.signature import check_args
-from rota.sched.model.run import Dispatch
+from rota.sched.model.attempts import Dispatch
 from rota.sched.timing.schedule import after, cron, every, when_from_json
 
 JOB = {"handler": "send_invoice"}

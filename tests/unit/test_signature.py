@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import fault
+from rota.sched.base.json_schema import fault
 from rota.sched.handlers import context  # noqa: TC002 - annotations of handlers are read at run time
 from rota.sched.handlers.app import App, Handler, NoRetry
 from rota.sched.handlers.signature import check_args, parameters, wants_context

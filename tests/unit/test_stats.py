@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from rota.sched.member import stats as module
 from rota.sched.member.monitor import health
 from rota.sched.member.stats import Stats
-from rota.sched.model.figures import Lag, bucket, last_hour, percentiles, upper
+from rota.sched.model.metrics import Lag, bucket, last_hour, percentiles, upper
 
 LAG = st.floats(0, 1e7)
 

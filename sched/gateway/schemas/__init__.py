@@ -8,7 +8,7 @@ from importlib.resources import files
 from typing import TYPE_CHECKING, Any, get_args
 
 from rota.sched.base.errors import UsageError
-from rota.sched.base.explain import fault
+from rota.sched.base.json_schema import fault
 from rota.sched.broker.topology import COMMANDS
 from rota.sched.timing import policies
 

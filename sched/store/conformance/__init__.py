@@ -17,17 +17,17 @@ without waiting. For readable failures, call `pytest.register_assert_rewrite` wi
 """
 
 from rota.sched.store.conformance.access import *
+from rota.sched.store.conformance.begin_and_end import *
 from rota.sched.store.conformance.buffers import *
-from rota.sched.store.conformance.changing import *
+from rota.sched.store.conformance.changes import *
+from rota.sched.store.conformance.claim import *
 from rota.sched.store.conformance.dead import *
 from rota.sched.store.conformance.events import *
-from rota.sched.store.conformance.house import *
 from rota.sched.store.conformance.limits import *
 from rota.sched.store.conformance.membership import *
 from rota.sched.store.conformance.names import *
 from rota.sched.store.conformance.overdue import *
+from rota.sched.store.conformance.overlap import *
 from rota.sched.store.conformance.reading import *
-from rota.sched.store.conformance.scheduling import *
-from rota.sched.store.conformance.submission import *
-from rota.sched.store.conformance.turns import *
-from rota.sched.store.conformance.working import *
+from rota.sched.store.conformance.submit import *
+from rota.sched.store.conformance.testbed import *

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.model.access import Right, Sender
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Cancel, Pause, Update
 from rota.sched.model.job import JobRef
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.run import End
 from rota.sched.timing.schedule import Schedule
 
 if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.job import NewJob
-    from rota.sched.store.conformance.house import House
+    from rota.sched.store.conformance.testbed import House
 
 _DAILY = Schedule(every=86400)
 _SHOP, _OPS = Sender("shop", ["change"]), Sender("ops", ["change"])

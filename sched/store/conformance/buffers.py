@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
-from rota.sched.model.run import End
 from rota.sched.timing.schedule import Schedule
 
 if TYPE_CHECKING:
-    from rota.sched.model.run import Dispatch
-    from rota.sched.store.conformance.house import House
+    from rota.sched.model.attempts import Dispatch
+    from rota.sched.store.conformance.testbed import House
 
 
 def _one_by_one(house: House, scheduler: int, dispatches: list[Dispatch]) -> list[str]:

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 import pytest
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import RunKey, new_job_id
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import SPARED, DeadFilter, DeadResult, Redrive
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import policy
-from rota.sched.model.run import End
 
 if TYPE_CHECKING:
-    from rota.sched.model.run import Begun
-    from rota.sched.store.conformance.house import House
+    from rota.sched.model.attempts import Begun
+    from rota.sched.store.conformance.testbed import House
     from rota.sched.store.views import Row
 
 _ERROR = '{"attempt": 1, "type": "ValueError", "message": "no"}'

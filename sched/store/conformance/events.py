@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
-from rota.sched.model.run import End
 
 if TYPE_CHECKING:
-    from rota.sched.model.run import Begun
-    from rota.sched.store.conformance.house import House
+    from rota.sched.model.attempts import Begun
+    from rota.sched.store.conformance.testbed import House
 
 
 def _need_events(house: House) -> None:

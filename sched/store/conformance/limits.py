@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import (
     Breaker,
@@ -20,13 +21,12 @@ from rota.sched.model.limits import (
     UnsetLimit,
 )
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.run import End
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
+    from rota.sched.model.attempts import Begun, Dispatch
     from rota.sched.model.limits import LimitChange
-    from rota.sched.model.run import Begun, Dispatch
-    from rota.sched.store.conformance.house import House
+    from rota.sched.store.conformance.testbed import House
     from rota.sched.store.views import Row
 
 _ERROR = '{"attempt": 1, "type": "ValueError", "message": "no"}'

@@ -26,8 +26,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
-from rota.sched.model.run import End
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.sched.store.watermark import Watermark
 from rota.sched.timing.policies import Overlap
@@ -36,9 +36,9 @@ from rota.sched.timing.schedule import Schedule
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rota.sched.model.attempts import Dispatch, Standing
     from rota.sched.model.job import NewJob
-    from rota.sched.model.run import Dispatch, Standing
-    from rota.sched.store.conformance.house import House
+    from rota.sched.store.conformance.testbed import House
     from rota.sched.store.views import Row
 
 __all__ = ["test_every_tick_ends_exactly_once"]

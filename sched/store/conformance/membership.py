@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
-from rota.sched.model.run import End
-from rota.sched.store.conformance.house import House
+from rota.sched.model.attempts import End
+from rota.sched.store.conformance.testbed import House
 
 if TYPE_CHECKING:
-    from rota.sched.model.run import Begun, Dispatch
-    from rota.sched.store.conformance.house import House
+    from rota.sched.model.attempts import Begun, Dispatch
+    from rota.sched.store.conformance.testbed import House
     from rota.sched.store.views import Check
 
 

@@ -11,7 +11,7 @@ from rota.sched.model.names import Clash, HandlerRow, check_queue, find_handler
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
-    from rota.sched.store.conformance.house import House
+    from rota.sched.store.conformance.testbed import House
 
 
 def _announce(house: House, app: str, *queues: str, handler: str = "welcome") -> list[Clash]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Trigger, Update
 from rota.sched.model.policy import policy
-from rota.sched.model.run import End
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
-    from rota.sched.store.conformance.house import House
+    from rota.sched.store.conformance.testbed import House
 
 ME = "me@here"
 HOUR, DAY = 3600.0, 86_400.0

@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import short
+from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter
 from rota.sched.model.edits import Pause
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.run import End
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once, every
 
 if TYPE_CHECKING:
-    from rota.sched.model.run import Begun, EndKind
-    from rota.sched.store.conformance.house import House
+    from rota.sched.model.attempts import Begun, EndKind
+    from rota.sched.store.conformance.testbed import House
     from rota.sched.store.views import RowKind
 
 _PREFIX = "01a22b1c-979b-79e9-b6cf-51"

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 import sqlalchemy as sa
-from rota.sched.model.ledger import shifted
-from rota.sched.store.conformance.house import House
+from rota.sched.model.run import shifted
+from rota.sched.store.conformance.testbed import House
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
 

@@ -11,8 +11,8 @@ from alembic import command
 from alembic.config import Config
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
-from rota.sched.store.postgres import migrations, schema
-from rota.sched.store.postgres.link import translate
+from rota.sched.store.postgres import migrations, versions
+from rota.sched.store.postgres.connections.link import translate
 
 TRIES = 30
 """A migration gives up after this many tries to lock its tables."""
@@ -43,14 +43,14 @@ def upgrade(engine_url: str) -> str:
 
 def _upgrade(connection: sa.Connection) -> str:
     exists = connection.scalar(sa.text("select to_regclass('rota.migration')"))
-    version = connection.scalar(sa.text(schema.VERSION)) if exists else None
-    if version and version > schema.LATEST:  # the deployment went back to this release
-        schema.require(version)
+    version = connection.scalar(sa.text(versions.VERSION)) if exists else None
+    if version and version > versions.LATEST:  # the deployment went back to this release
+        versions.require(version)
         return str(version)
     config = _config()
     config.attributes["connection"] = connection
     command.upgrade(config, "head")
-    return str(connection.scalar(sa.text(schema.VERSION)))
+    return str(connection.scalar(sa.text(versions.VERSION)))
 
 
 def upgrade_sql() -> str:

@@ -12,22 +12,22 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
 from rota.sched.store.base import BaseStore
-from rota.sched.store.postgres.changing import ChangingStatements
-from rota.sched.store.postgres.days import make_history
-from rota.sched.store.postgres.dead import DeadStatements
-from rota.sched.store.postgres.duties import DutyStatements
-from rota.sched.store.postgres.events import EventStatements
-from rota.sched.store.postgres.firing import FiringStatements
-from rota.sched.store.postgres.headroom import Headroom
-from rota.sched.store.postgres.health import HealthStatements
-from rota.sched.store.postgres.housekeeping import Housekeeping
-from rota.sched.store.postgres.link import AsyncLink, Link, connect_options, drive, drive_async
-from rota.sched.store.postgres.listening import Listening
-from rota.sched.store.postgres.members import MemberStatements
-from rota.sched.store.postgres.reading import ReadingStatements
-from rota.sched.store.postgres.seal import seal
-from rota.sched.store.postgres.session import BACKEND, pooled
-from rota.sched.store.postgres.working import WorkingStatements
+from rota.sched.store.postgres.connections.link import AsyncLink, Link, connect_options, drive, drive_async
+from rota.sched.store.postgres.connections.pooler_headroom import Headroom
+from rota.sched.store.postgres.connections.seal import seal
+from rota.sched.store.postgres.connections.session import BACKEND, pooled
+from rota.sched.store.postgres.history_days import make_history
+from rota.sched.store.postgres.jobs.begin_and_end import WorkingStatements
+from rota.sched.store.postgres.jobs.changes import ChangingStatements
+from rota.sched.store.postgres.jobs.fire_schedules import FiringStatements
+from rota.sched.store.postgres.jobs.notifications import Listening
+from rota.sched.store.postgres.jobs.redrive import DeadStatements
+from rota.sched.store.postgres.reading.doctor import HealthStatements
+from rota.sched.store.postgres.reading.lists import ReadingStatements
+from rota.sched.store.postgres.upkeep.events import EventStatements
+from rota.sched.store.postgres.upkeep.housekeeping import Housekeeping
+from rota.sched.store.postgres.upkeep.members import MemberStatements
+from rota.sched.store.postgres.upkeep.sweep import DutyStatements
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
@@ -104,14 +104,14 @@ class PostgresStore(
     @staticmethod
     def run_on(connection: object, txn: Transaction[T]) -> T:
         """Runs a transaction inside the caller's open transaction (see `borrowed.py`)."""
-        from rota.sched.store.postgres.borrowed import run_on  # noqa: PLC0415 - it imports sqlalchemy, as above
+        from rota.sched.store.postgres.connections.borrowed import run_on  # noqa: PLC0415 - it imports sqlalchemy, as above
 
         return run_on(connection, txn)
 
     @staticmethod
     async def arun_on(connection: object, txn: Transaction[T]) -> T:
         """The asyncio twin of `run_on`."""
-        from rota.sched.store.postgres.borrowed import run_on_async  # noqa: PLC0415 - as above
+        from rota.sched.store.postgres.connections.borrowed import run_on_async  # noqa: PLC0415 - as above
 
         return await run_on_async(connection, txn)
 
@@ -147,7 +147,7 @@ class PostgresStore(
         connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
     ) -> AbstractContextManager[None]:
         """Raises Unreachable if an error in the block was caused by an outage of the store (see `outages.py`)."""
-        from rota.sched.store.postgres.outages import outages  # noqa: PLC0415 - it imports sqlalchemy, as above
+        from rota.sched.store.postgres.connections.outages import outages  # noqa: PLC0415 - it imports sqlalchemy, as above
 
         return outages(connection, error)
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Superseded
-from rota.sched.model.ledger import Run
+from rota.sched.model.run import Run
 from rota.sched.store.base import BaseStore
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import Delete, locking, portions

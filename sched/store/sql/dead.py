@@ -1,4 +1,4 @@
-"""Redrives and discards in the SQL store (`sched/store/dead.py`)."""
+"""Redrives and discards in the SQL store (`sched/store/common/redrive.py`)."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import covered
 from rota.sched.model.dead import cause_of, mentions
-from rota.sched.model.ledger import Run, shifted
 from rota.sched.model.names import split_handler
-from rota.sched.store import dead
-from rota.sched.store.dead import DeadRow
+from rota.sched.model.run import Run, shifted
+from rota.sched.store.common import redrive as dead
+from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.upkeep import Upkeep
 from rota.sched.store.transaction import Query, Steps, transaction

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import sqlalchemy as sa
 from rota.sched.model.edits import Cancelled
-from rota.sched.store.keys import Keys
+from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import locking
 from rota.sched.store.transaction import Query, Steps

@@ -11,10 +11,10 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import Sender
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import FORMER, FORMER_SECONDS, KEY_SECONDS, JobRef, repetition
-from rota.sched.model.ledger import claimed, never_ran, shifted
 from rota.sched.model.planning import first_due
-from rota.sched.store.changing import Paused, StoredJob
-from rota.sched.store.keys import Keys, take_key
+from rota.sched.model.run import claimed, never_ran, shifted
+from rota.sched.store.common.changes import Paused, StoredJob
+from rota.sched.store.common.on_conflict import Keys, take_key
 from rota.sched.store.sql import gaps
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.names import Names

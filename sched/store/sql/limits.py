@@ -1,4 +1,4 @@
-"""Limits and held runs in the SQL store. `rota.sched.model.turns` decides which of them start."""
+"""Limits and held runs in the SQL store. `rota.sched.model.admission` decides which of them start."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
+from rota.sched.model.admission import Lane, Slot
 from rota.sched.model.limits import JOB, StoredLimit, gates, outside
-from rota.sched.model.turns import Lane, Slot
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.model.access import Right, Sender, covered, forbidden
 from rota.sched.model.job import FORMER
-from rota.sched.model.ledger import shifted
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
-from rota.sched.store.limiting import announce_limits
+from rota.sched.model.run import shifted
+from rota.sched.store.common.limits import announce_limits
 from rota.sched.store.sql import gaps
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import Limits

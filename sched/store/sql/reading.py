@@ -13,15 +13,15 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.version import __version__
+from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.expect import Expected
-from rota.sched.model.ledger import seconds_between, shifted
-from rota.sched.model.run import NO_RESULT
+from rota.sched.model.run import seconds_between, shifted
 from rota.sched.model.states import OUTCOMES, STATES
-from rota.sched.store.checking import NUMBER_MARGIN, clash_checks, event_check, number_check
-from rota.sched.store.finding import find_job
-from rota.sched.store.limiting import limits_in_use
-from rota.sched.store.overdue import LISTED
+from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
+from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.limits import limits_in_use
+from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.dead import Dead
 from rota.sched.store.sql.upkeep import EXPECTING

@@ -1,4 +1,4 @@
-"""Runs in the SQL store, from their claim to their end. The rules are in `rota.sched.model.ledger`."""
+"""Runs in the SQL store, from their claim to their end. The rules are in `rota.sched.model.run`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import NAME, RunKey
-from rota.sched.model.ledger import (
+from rota.sched.model.attempts import Begins, End, Standing
+from rota.sched.model.limits import JOB, gates, only_alone
+from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
+from rota.sched.model.run import (
     Run,
     claimed,
     never_ran,
@@ -22,10 +25,7 @@ from rota.sched.model.ledger import (
     unknown_to_worker,
     with_limits,
 )
-from rota.sched.model.limits import JOB, gates, only_alone
-from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
-from rota.sched.model.run import Begins, End, Standing
-from rota.sched.store.limiting import next_turns
+from rota.sched.store.common.limits import next_turns
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.jobs import Jobs
 from rota.sched.store.sql.primary import Delete, portions
@@ -35,7 +35,7 @@ from rota.sched.store.values import Claimed, Fired
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    from rota.sched.model.turns import Turns
+    from rota.sched.model.admission import Turns
 
 POLL_SECONDS = 1.0
 """The longest pause between two claims of a scheduler."""

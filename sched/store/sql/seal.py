@@ -9,7 +9,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.store.seal import causes, forbidden, with_driver
+from rota.sched.store.common.seal import causes, forbidden, with_driver
 from sqlalchemy import exc
 
 if TYPE_CHECKING:

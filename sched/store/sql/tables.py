@@ -10,7 +10,7 @@ import hashlib
 from typing import Any
 
 import sqlalchemy as sa
-from rota.sched.model.ledger import Run
+from rota.sched.model.run import Run
 from sqlalchemy.dialects.mysql import LONGTEXT
 
 VERSION = 2

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text
 from rota.sched.model.expect import Expected
-from rota.sched.model.ledger import STEP_SECONDS, seconds_between, shifted
 from rota.sched.model.planning import retimed
-from rota.sched.store.overdue import Expecting, find_overdue
+from rota.sched.model.run import STEP_SECONDS, seconds_between, shifted
+from rota.sched.store.common.overdue import Expecting, find_overdue
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import Delete, portions
 from rota.sched.store.sql.runs import Ledger

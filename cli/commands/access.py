@@ -1,0 +1,109 @@
+"""`rota access` manages the rights of AMQP users. Changes take effect at once."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+from rota.cli import common
+from rota.cli.common import MAY_BE_EMPTY, STORE, add_group, command, text
+from rota.cli.render import output
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_name
+
+if TYPE_CHECKING:
+    from rota.sched.model.access import Right
+
+ACTIONS = ("submit", "change", "redrive")
+group = add_group("access", "Manage the rights of AMQP users. Changes take effect at once.")
+LIMITS = {
+    "handler": text("Only jobs of this handler. rota_command always has to be named.", "HANDLER"),
+    "queue": text("Only jobs of this queue.", "QUEUE"),
+    "tenant": Annotated[text("Only jobs of this tenant. '' stands for jobs without a tenant.", "TENANT"), MAY_BE_EMPTY],
+    **STORE,
+}
+User = Annotated[str, typer.Argument(metavar="USER", help="The AMQP user. '*' stands for every sender.")]
+
+
+@command("rota access list --json", options=STORE, group=group)
+def list_(store: str | None) -> None:
+    """List the rights of AMQP users.
+
+    In addition, all users may change and redrive the jobs that they submitted.
+    """
+    with common.client(store) as client:
+        rights = client.run(client.store.access())
+    for right in rights:
+        output.report(right._asdict())
+    columns = ["USER", "MAY", "HANDLER", "QUEUE", "TENANT"]
+    output.table(columns, map(_cells, rights), "no AMQP user may submit jobs")
+
+
+@command(
+    "rota access allow shop submit --tenant acme",
+    "rota access allow ops change,redrive",
+    "rota access allow ops submit --handler rota_command",
+    options=LIMITS,
+    group=group,
+)
+def allow(
+    user: User,
+    actions: Annotated[
+        str, typer.Argument(metavar="ACTIONS", help="submit, change or redrive, or several separated by commas.")
+    ],
+    store: str | None,
+    **limits: str | None,
+) -> None:
+    """Allow an AMQP user to submit jobs, or to change or redrive jobs of others."""
+    rights = _rights(user, actions, **limits)
+    with common.client(store) as client:
+        client.run(client.store.access(allow=rights))
+    _report(rights, "may")
+
+
+@command("rota access revoke ops", "rota access revoke '*' submit", options=LIMITS, group=group)
+def revoke(
+    user: User,
+    store: str | None,
+    actions: Annotated[
+        str, typer.Argument(metavar="ACTIONS", help="The actions to revoke. Default: all.", show_default=False)
+    ] = ",".join(ACTIONS),
+    **limits: str | None,
+) -> None:
+    """Revoke rights of an AMQP user.
+
+    Without options, this removes all rights for the given actions. With options, it removes only rights that have these limits.
+    """
+    rights = _rights(user, actions, **limits)
+    with common.client(store) as client:
+        gone = client.run(client.store.access(revoke=rights))
+    if not gone:
+        output.complain(f"{user} has no such right: see `rota access list`")
+        raise typer.Exit(1)
+    _report(gone, "no longer may")
+
+
+def _rights(user: str, actions: str, **limits: str | None) -> list[Right]:
+    """Returns a right for each of the actions, which are separated by commas."""
+    from rota.sched.model.access import Right  # noqa: PLC0415 - keeps `rota --help` fast
+
+    for what, name in limits.items():
+        if name is not None and (what, name) != ("tenant", ""):
+            check_name(name, what)
+    chosen = list(dict.fromkeys(action.strip() for action in actions.split(",")))
+    for action in chosen:
+        if action not in ACTIONS:
+            raise UsageError(f"action {action!r} is unknown: use {', '.join(ACTIONS)}, separated by commas")
+    return [Right(user, action, **limits) for action in chosen]
+
+
+def _report(rights: list[Right], verb: str) -> None:
+    for right in rights:
+        user, action, handler, queue, tenant = _cells(right)
+        line = f"{user} {verb} {action}: handler {handler}, queue {queue}, tenant {tenant}"
+        output.report(right._asdict(), line)
+
+
+def _cells(right: Right) -> list[str]:
+    tenant = "any" if right.tenant is None else right.tenant or "none"
+    return [right.user, right.action, right.handler or "any", right.queue or "any", tenant]

@@ -1,0 +1,70 @@
+"""`rota apply` brings the stored schedules in line with the code of an app."""
+
+from __future__ import annotations
+
+import json
+import sys
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+from rota.cli import common
+from rota.cli.common import STORE, command, flag
+from rota.cli.render import output
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rota.sched.client.declared import Applied
+
+MARKS = {"added": "+", "changed": "~", "removed": "-", "left": " "}
+
+
+@command(
+    "rota apply billing:app --dry-run",
+    "rota apply billing:app --yes --prune",
+    options={
+        **STORE,
+        "dry_run": flag("--dry-run", "Change nothing, and print what would be done."),
+        "prune": flag("--prune", "Also cancel schedules that are no longer in the code."),
+        "yes": flag("--yes", "Do not ask."),
+    },
+)
+def apply(
+    store: str | None,
+    app: Annotated[str | None, typer.Argument(metavar="MODULE:app", help="The app. Default: ROTA_APP.")] = None,
+    *,
+    dry_run: bool,
+    prune: bool,
+    yes: bool,
+) -> None:
+    """Store the schedules that an app declares with `app.schedule`.
+
+    Prints what differs from the store, and asks before it changes anything if you run it in a terminal. It never touches schedules of
+    other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at once.
+    """
+    from rota.sched.handlers.app import load_app  # noqa: PLC0415 - keeps `rota --help` fast
+
+    loaded = load_app(common.settings("store", "app", store=store, app=app).app)
+    with common.client(store) as client:
+        ask = sys.stdin.isatty() and not (yes or dry_run or output.scripted.get())
+        found = client.apply(loaded, prune=prune, dry_run=dry_run or ask)
+        for each in found:
+            output.report(each._asdict(), *_lines(each))
+        changes = [each for each in found if each.what != "left"]
+        if not changes:
+            output.say(f"the schedules of app {loaded.name} are up to date")
+        elif ask and typer.confirm("Apply?", err=True):
+            client.apply(loaded, prune=prune)
+
+
+def _lines(each: Applied) -> Iterator[str]:
+    more = " is no longer in the code: --prune cancels it" if each.what == "left" else f": {each.what}"
+    yield f"{MARKS[each.what]} {each.name}{more}"
+    for name, value in each.after.items():
+        before = f"{_brief(each.before.get(name))} -> " if each.what == "changed" else ""
+        yield f"    {name}: {before}{_brief(value)}"
+
+
+def _brief(value: object) -> str:
+    text = "default" if value is None else json.dumps(value, ensure_ascii=False)
+    return text if len(text) <= 100 else f"{text[:99]}…"

@@ -1,0 +1,170 @@
+"""The commands that change several stored jobs, one after the other: cancel, pause, resume, trigger."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rota.cli import common
+from rota.cli.common import REASON, STORE, command, flag, several, text
+from rota.cli.render import output
+from rota.sched.base.durations import count_text
+from rota.sched.base.errors import NotFound, Refused, UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from rota.sched.client.client import Client
+    from rota.sched.model.edits import Cancelled, Held
+
+IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON, **STORE}
+HOLD = {
+    **IDS,
+    "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
+    "handler": text("All current jobs of a handler.", "HANDLER"),
+}
+
+
+def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]]) -> None:
+    """Changes each target, and prints the result. Exits with code 1 if a change was rejected.
+
+    do: changes one target, and returns the result as JSON and as text.
+    """
+    refused = False
+    for target in targets:
+        try:
+            row, done = do(target)
+        except Refused as error:
+            refused = True
+            output.report({"id": target, "error": str(error)}, str(error), write=output.complain)
+        else:
+            output.report({**row, "id": target}, f"{target}: {done}")
+    if refused:
+        raise typer.Exit(1)
+
+
+@command(
+    "rota cancel nightly-refresh",
+    "rota cancel 0199c1d2-7b31-7c0e --running --reason 'wrong customer'",
+    options={**REASON, **STORE, "running": flag("--running", "Also stop runs that are running.")},
+)
+def cancel(
+    ids: Annotated[
+        list[str],
+        typer.Argument(metavar="ID", help="Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
+    ],
+    store: str | None,
+    reason: str | None,
+    *,
+    running: bool,
+) -> None:
+    """Cancel jobs or single runs.
+
+    Runs that have not started end at once. Running runs continue unless you give --running.
+    """
+    with common.client(store) as client:
+
+        def one(target: str) -> tuple[dict[str, Any], str]:
+            done = client.cancel(target, running=running, reason=reason)
+            if done.nothing:
+                left = "it is running: give --running" if done.running else "it has already ended: see `rota show`"
+                raise Refused(f"{target}: nothing to cancel, {left}")
+            return asdict(done), ", ".join(_cancelled(done))
+
+        _each(ids, one)
+
+
+def _cancelled(done: Cancelled) -> Iterator[str]:
+    if done.job:
+        yield "job ended"
+    if done.runs:
+        yield f"{count_text(done.runs, 'run')} ended"
+    if done.asked:
+        yield f"{count_text(done.asked, 'running run is', 'running runs are')} stopping"
+    elif done.running:
+        yield f"{done.running} still running (--running stops them)"
+
+
+@command(
+    "rota pause nightly-refresh --reason 'wrong customer'",
+    "rota pause --queue mail --reason 'SMTP is down'",
+    options=HOLD,
+)
+def pause(**which: Any) -> None:
+    """Pause jobs or a queue.
+
+    Nothing new starts until you resume them. Runs that schedulers have already claimed continue.
+    """
+    _hold("pause", **which)
+
+
+@command("rota resume nightly-refresh", "rota resume --queue mail", options=HOLD)
+def resume(**which: Any) -> None:
+    """Resume jobs or a queue.
+
+    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once start now.
+    """
+    _hold("resume", **which)
+
+
+def _hold(
+    verb: str, ids: list[str] | None, queue: str | None, handler: str | None, store: str | None, reason: str | None
+) -> None:
+    if sum(bool(each) for each in (ids, queue, handler)) != 1:
+        raise UsageError("give ids, or --queue, or --handler")
+    with common.client(store) as client:
+        pausing = verb == "pause"
+        job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
+        if queue is not None:
+            _each([f"queue {queue}"], lambda _: _held(whole(queue, reason=reason)))
+            return
+        targets = ids or () if handler is None else _jobs_of(client, handler, verb)
+        _each(targets, lambda target: _held(job(target, reason=reason)))
+
+
+def _jobs_of(client: Client, handler: str, verb: str) -> Iterator[str]:
+    """Yields the ids of a handler's jobs that can be paused or resumed.
+
+    Raises Refused if several apps have the handler, and NotFound if it has no jobs and no worker has ever announced it.
+    """
+    from rota.sched.model.names import find_handler  # noqa: PLC0415
+    from rota.sched.store.views import Filter  # noqa: PLC0415
+
+    seen: set[str] = set()
+    which = Filter(handler=handler, state="scheduled" if verb == "pause" else "paused", limit=500)
+    try:
+        find_handler(handler, client.run(client.store.handlers()))
+    except NotFound:
+        if not client.run(client.store.find("job", Filter(handler=handler, limit=1))).rows:
+            raise
+    while new := [row["id"] for row in client.run(client.store.find("job", which)).rows if row["id"] not in seen]:
+        seen.update(new)
+        yield from new
+    if not seen:
+        output.say(f"handler {handler} has no job to {verb}")
+
+
+def _held(done: Held) -> tuple[dict[str, Any], str]:
+    text = "paused" if done.paused else "resumed" if done.changed else "was not paused"
+    if done.paused and not done.changed:
+        text = f"was already {output.paused_text(done.by, done.at, done.reason)}"
+    return asdict(done), text
+
+
+@command("rota trigger nightly-refresh --reason 'requested by phone'", options=IDS)
+def trigger(ids: list[str] | None, store: str | None, reason: str | None) -> None:
+    """Start an extra run of schedules now.
+
+    This also works while a schedule is paused. The schedules themselves do not change.
+    """
+    if not ids:
+        raise UsageError("give the ids or names of schedules")
+    with common.client(store) as client:
+
+        def one(target: str) -> tuple[dict[str, Any], str]:
+            done = client.trigger(target, reason=reason)
+            paused = ", although it is paused" if done.paused else ""
+            return {"run": str(done.key), "paused": done.paused}, f"runs now{paused}, as {output.run_id(*done.key)}"
+
+        _each(ids, one)

@@ -1,0 +1,324 @@
+"""`rota dev`: a scheduler, a worker and a live view in one process.
+
+The console is served, too, if the extra `web` is installed.
+
+Without ROTA_STORE, the jobs are in an SQLite file in the folder `.rota`. Without ROTA_BROKER, the messages are in this process. If
+the process is killed, the next start recovers its runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import socket
+import sys
+import traceback
+from contextlib import closing, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rota.cli import common, logs
+from rota.cli.commands.web import address_of, load_server, open_socket
+from rota.cli.common import BROKER, DEV_FILE, DEV_FOLDER, command, text
+from rota.cli.render import output
+from rota.sched.base import extras
+from rota.sched.base.durations import count_text
+from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.ids import RunKey
+from rota.sched.client.client import AsyncClient
+from rota.sched.member.lifecycle import end_at_once
+from rota.sched.member.settings import Settings
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from rota.sched.handlers.app import App
+    from rota.sched.store.protocol import AsyncLink, Store
+    from rota.sched.store.views import Row
+
+WATCH_SECONDS = 0.5
+"""The interval at which the live view and the check for changed code look again."""
+SHOWN = 20
+"""The most runs that the live view prints at once."""
+AGAIN = "ROTA_DEV_AGAIN"
+"""This variable is set for a process that restarts after a change of the code."""
+
+
+@command(
+    "rota dev billing.py",
+    "rota dev billing:app --concurrency 4",
+    options={
+        "store": text("The store. Default: ROTA_STORE, or an SQLite file in .rota.", "URL"),
+        "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
+        "namespace": BROKER["namespace"],
+        "concurrency": text("The most runs at a time. Default: 16.", "N"),
+        "log_level": text("debug, info, warning or error. Default: warning.", "LEVEL"),
+    },
+)
+def dev(
+    app: Annotated[
+        str | None, typer.Argument(metavar="APP", help="The app: a file or MODULE:app. Default: ROTA_APP.")
+    ] = None,
+    **options: Any,
+) -> None:
+    """Try an app on this host, without servers.
+
+    Runs a scheduler and a worker in one process, and shows the runs as they end. Restarts when the code changes.
+    """
+    found = Settings.from_env(os.environ, app=_reference(app), drain_timeout=5, **options).need("app")
+    settings = replace(found, store=found.store or _own_store(), broker=found.broker or "local:")
+    prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
+    prepare()
+    from rota.sched.handlers.app import load_app  # noqa: PLC0415 - as in all commands
+    from rota.workers import loops  # noqa: PLC0415
+
+    before = _sources()
+    try:
+        loaded = load_app(settings.app)
+    except UsageError as error:
+        if not os.environ.get(AGAIN):
+            raise
+        cause = _in_app(error.__cause__ or error)
+        blamed = _blamed(cause)
+        before = {**_sources(blamed), **before}  # a change right after the message counts
+        traceback.print_exception(cause, chain=False)
+        output.complain("waiting for a change")
+        changed: str | None = asyncio.run(_changed(before, blamed))
+    else:
+        try:
+            changed = loops.run(_run(settings, loaded, before, prepare))
+        except KeyboardInterrupt:  # the second one: do not wait for threads
+            end_at_once(130)
+    if changed is not None:
+        output.say(f"{changed} has changed: restarting")
+        sys.stdout.flush()
+        arguments = [sys.executable, *sys.orig_argv[1:]]
+        os.execve(sys.executable, arguments, {**os.environ, AGAIN: "1"})  # noqa: S606 - the same command again
+
+
+def _reference(app: str | None) -> str | None:
+    """The app as MODULE:ATTRIBUTE. Puts the folder of a file on the import path."""
+    if app is None or not app.endswith(".py"):
+        return app if app is None or ":" in app else f"{app}:app"
+    path = Path(app).resolve()
+    if not path.is_file():
+        raise UsageError(f"there is no file {app}: give the file that has your app, or MODULE:app")
+    sys.path.insert(0, str(path.parent))
+    return f"{path.stem}:app"
+
+
+def _own_store() -> str:
+    """The URL of the SQLite file in `.rota`. Creates the folder, and keeps it out of version control."""
+    folder = Path.cwd() / DEV_FOLDER
+    folder.mkdir(exist_ok=True)
+    with suppress(FileExistsError), (folder / ".gitignore").open("x") as file:
+        file.write("*\n")
+    return f"sqlite:///{folder / DEV_FILE}"
+
+
+async def _run(settings: Settings, app: App, before: Mapping[str, float], prepare: Callable[[], None]) -> str | None:
+    """Runs the members until a signal, or until the code changes. Returns the changed file."""
+    from rota.cli.commands.dev_lock import alone  # noqa: PLC0415 - as above
+    from rota.sched.member.lifecycle import stop_on_signals  # noqa: PLC0415
+    from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
+    from rota.sched.store import open_store  # noqa: PLC0415
+    from rota.workers.service import Worker  # noqa: PLC0415
+
+    store = open_store(settings.store)
+    store.migrate()
+    with closing(store), alone(store):
+        link = store.async_link("dev")
+        if settings.broker.startswith("local:"):
+            await recover(store, link, settings.lease)
+        stop, worker = stop_on_signals(), Worker(settings, app, prepare)
+        await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
+        await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store)
+        place = _open_console(settings)
+        console = (
+            str(extras.missing("the console in the browser", "web"))
+            if place is None
+            else f"the console is at {address_of(place)}"
+        )
+        text_ = f"{_introduction(settings, app, store)}\n{console[0].upper()}{console[1:]}\n"
+        output.say(f"{settings.app} runs again" if os.environ.get(AGAIN) else text_)
+        members = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), worker)]
+        if place is not None:
+            members.append(asyncio.create_task(_serve_console(settings, place, stop)))
+        view, changes = asyncio.create_task(_show(store, link)), asyncio.create_task(_changed(before))
+        ending = asyncio.create_task(stop.wait())
+        await asyncio.wait([*members, view, changes, ending], return_when=asyncio.FIRST_COMPLETED)
+        stop.set()
+        for task in (view, changes, ending):
+            task.cancel()
+        await asyncio.gather(view, ending, return_exceptions=True)
+        await asyncio.gather(*members)
+        await link.close()
+    if view.done() and not view.cancelled():
+        view.result()  # raises what has ended it
+    return changes.result() if changes.done() and not changes.cancelled() else None
+
+
+async def _apply(store: Store, app: App, *, prune: bool) -> None:
+    """Brings the schedules in line with the code."""
+    async with AsyncClient(store, "rota dev") as client:
+        try:
+            for each in await client.apply(app, prune=prune):
+                output.say(f"schedule {each.name}: {each.what}")
+        except RotaError as error:
+            output.complain(str(error))
+
+
+def _open_console(settings: Settings) -> socket.socket | None:
+    """Opens the address of the console, or any free port if it is in use. None if the console cannot be loaded."""
+    if not extras.installed("web"):
+        return None
+    try:
+        load_server()  # the packages of the extra need further ones
+    except UsageError:
+        return None
+    try:
+        return open_socket(settings.web)
+    except UsageError:
+        return open_socket("127.0.0.1:0")
+
+
+async def _serve_console(settings: Settings, place: socket.socket, stop: asyncio.Event) -> None:
+    await load_server().serve(settings, place, stop)
+
+
+async def recover(store: Store, link: AsyncLink, lease: float) -> None:
+    """Recovers the runs of an earlier process on this host that was killed, and whose messages are gone."""
+    from rota.sched.store.views import Filter  # noqa: PLC0415 - as above
+
+    status = await link.run(store.status())
+    for member in status.members:
+        if member["host"] == socket.gethostname() and (member["pid"] == os.getpid() or not _exists(member["pid"])):
+            await link.run(store.leave(member["id"]))
+    queues = [queue["name"] for queue in status.queues]
+    while (done := await link.run(store.sweep(lease, queues, 0.0))).requeued or done.adopted or done.missing:
+        pass
+    # The messages of retries are gone, too. They keep their time.
+    retries = (await link.run(store.find("run", Filter(state="retrying", limit=None)))).rows
+    refs = [(RunKey(run["job_id"], run["scheduled_for"]), run["dispatch"]) for run in retries]
+    await link.run(store.redispatch(refs))
+
+
+def _exists(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    except PermissionError:
+        pass
+    return True
+
+
+def _introduction(settings: Settings, app: App, store: Store) -> str:
+    """Where the data is, and the lines that connect other programs to it."""
+    handler = next(iter(app.handlers.values()), None)
+    example = "HANDLER" if handler is None else handler.name
+    if handler is not None and (names := handler.schema.get("required")):
+        example += f" --args '{{{', '.join(f'{json.dumps(name)}: ...' for name in names)}}}'"
+    broker = (
+        "messages stay in this process" if settings.broker.startswith("local:") else "messages go through ROTA_BROKER"
+    )
+    return f"""{settings.app} runs with {count_text(len(app.handlers), "handler")}. Ctrl+C stops it.
+Jobs are in {store.masked_url}, and {broker}.
+
+Submit a job from another terminal in this folder:
+
+    rota submit {example}
+
+From other places, set ROTA_STORE={store.masked_url}
+In Python, use Client.open("{store.masked_url}")
+"""
+
+
+async def _show(store: Store, link: AsyncLink) -> None:
+    """Prints runs as they end or fail."""
+    from rota.sched.store.views import Filter  # noqa: PLC0415 - as above
+
+    start = since = (await link.run(store.status())).now
+    seen: set[tuple[str, ...]] = set()
+    while True:
+        await asyncio.sleep(WATCH_SECONDS)
+        rows: list[Row] = []
+        which = Filter(since=common.moment(since, "since"), limit=SHOWN + 1)
+        with suppress(RotaError):
+            for kind in ("history", "dead"):
+                rows += (await link.run(store.find(kind, which))).rows
+            rows += (await link.run(store.find("run", Filter(state="retrying", limit=SHOWN)))).rows
+        ends = {(_time(row), row["job_id"], row["scheduled_for"]): row for row in rows if _time(row) >= start}
+        new = sorted(ends.keys() - seen)
+        seen = set(ends)
+        for row in map(ends.__getitem__, new[:SHOWN]):
+            output.report(
+                {name: row.get(name) for name in ("job_id", "scheduled_for", "handler", "outcome", "reason")},
+                _line(row),
+            )
+        if len(new) > SHOWN:
+            output.say("... and more: `rota runs` lists them")
+        since = max([since, *(time for time, *_ in ends)])
+        sys.stdout.flush()
+
+
+def _time(row: Row) -> str:
+    times = [
+        row.get("ended_at"),
+        row.get("died_at"),
+        row.get("begun_at"),
+        *(error["at"] for error in row["errors"] or []),
+    ]
+    return str(max(filter(None, times)))
+
+
+def _line(row: Row) -> str:
+    error = (row["errors"] or [{"interruption": True}])[-1]
+    waits = "waits" if error.get("interruption") else "failed, and will be retried"
+    outcome = row.get("outcome") or ("dead" if "died_at" in row else waits)
+    args = ", ".join(f"{name}={value!r:.40}" for name, value in row["args"].items())
+    why = row.get("reason") or (f"{error.get('type')}: {error.get('message')}" if outcome.startswith("failed") else "")
+    why = str(why).partition("\n")[0]
+    return f"{_time(row)[11:19]}  {row['handler']}({args})  {outcome}{f': {why}' if why else ''}"
+
+
+def _in_app(error: BaseException) -> BaseException:
+    """Removes the frames above the app's own files from a traceback."""
+    trace = error.__traceback__
+    while trace is not None and not trace.tb_frame.f_code.co_filename.startswith(str(Path.cwd())):
+        trace = trace.tb_next
+    return error.with_traceback(trace)
+
+
+def _blamed(error: BaseException) -> list[str]:
+    """The files in which an app failed to load. Python has removed their modules."""
+    files = [frame.filename for frame in traceback.extract_tb(error.__traceback__)]
+    return [*files, error.filename or ""] if isinstance(error, SyntaxError) else files
+
+
+async def _changed(before: Mapping[str, float], also: Sequence[str] = ()) -> str:
+    """Waits until a source file of the app changes. Returns its name. `before` is from before the app was loaded."""
+    before = {**_sources(also), **before}
+    while True:
+        await asyncio.sleep(WATCH_SECONDS)
+        after = _sources(also)
+        if changed := [path for path, time in after.items() if before.get(path, time) != time or path not in before]:
+            return Path(changed[0]).name
+
+
+def _sources(also: Sequence[str] = ()) -> Mapping[str, float]:
+    """The Python files of the current folder, and of the folders in it from which modules were loaded, with their times of change."""
+    here = Path.cwd()
+    files = [getattr(module, "__file__", None) or "" for module in list(sys.modules.values())]
+    inside = {Path(file).parent for file in (*files, *also) if file.startswith(f"{here}{os.sep}")}
+    times = {}
+    for folder in {here, *inside}:
+        if "site-packages" not in folder.parts:
+            for path in folder.glob("*.py"):
+                with suppress(OSError):
+                    times[str(path)] = path.stat().st_mtime
+    return times

@@ -1,0 +1,109 @@
+"""`rota events` shows and switches the events that Rota publishes for other services, and follows them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from typing import TYPE_CHECKING, Any
+
+from rota.cli import common
+from rota.cli.common import BROKER, STORE, command, flag, several, text
+from rota.cli.render import output
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.ids import check_name
+from rota.sched.store.common.doctor import waiting_text
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.broker.messages import Delivery
+
+
+@command(
+    "rota events",
+    "rota events --on",
+    "rota events --on run.failed run.succeeded",
+    "rota events --follow run.dead --queue mail",
+    options={
+        "types": several("TYPE", "Only these types of events, such as run.failed."),
+        "on": flag("--on", "Switch events on."),
+        "off": flag("--off", "Switch events off."),
+        "follow": flag("--follow", "Print events as they arrive."),
+        "queue": text("With --follow: only events of this queue.", "QUEUE"),
+        "handler": text("With --follow: only events of this handler.", "HANDLER"),
+        **STORE,
+        **BROKER,
+    },
+)
+def events(
+    types: list[str] | None,
+    queue: str | None,
+    handler: str | None,
+    store: str | None,
+    *,
+    on: bool,
+    off: bool,
+    follow: bool,
+    **links: Any,
+) -> None:
+    """Show which events are on, switch them on or off, or follow them.
+
+    Schedulers publish events for other services to the exchange `rota.events`. Events that are off cost nothing.
+    """
+    if on + off + follow > 1 or ((queue or handler) and not follow):
+        raise UsageError("give only one of --on, --off and --follow, and --queue and --handler only with --follow")
+    with common.client(store) as client:
+        view = client.run(client.store.events())
+        if not view.types:
+            raise Refused("this store has no events: use PostgreSQL, MariaDB or SQLite")
+        if unknown := [name for name in types or [] if name not in view.types]:
+            raise UsageError(f"event {unknown[0]!r}: use one of {', '.join(view.types)}")
+        states = {name: state for name, state in view.types.items() if name in (types or view.types)}
+        if on or off:
+            switch = {name: on for name, state in states.items() if state != "always"}
+            if not switch:
+                names = f"{' and '.join(states)} {'is' if len(states) == 1 else 'are'}"
+                raise Refused(f"{names} always on. `rota events` shows which events this store can switch")
+            view = client.run(client.store.events(switch))
+    if follow:
+        keys = [f"{name}.{_word(queue, 'queue')}.{_word(handler, 'handler', '#')}" for name in types or ["*.*"]]
+        missing = ", ".join(name for name, state in states.items() if state == "off")
+        remedy = " ".join(["rota events --on", *(types or [])])
+        asyncio.run(
+            _follow(
+                keys, f"switched off: {missing}; `{remedy}` switches them on" if missing else "", store=store, **links
+            )
+        )
+        return
+    output.report(view._asdict())
+    output.table(["EVENT", "STATE"], view.types.items(), "no events")
+    output.say(waiting_text(view))
+
+
+def _word(name: str | None, what: str, every: str = "*") -> str:
+    return every if name is None else check_name(name, what)
+
+
+async def _follow(keys: Sequence[str], warning: str, **links: Any) -> None:
+    """Prints events until the process is interrupted. First prints the warning, if there is one."""
+    from rota.sched.broker.rabbitmq import Consumer  # noqa: PLC0415 - loads the driver
+    from rota.sched.broker.topology import EVENTS  # noqa: PLC0415
+
+    settings = common.settings("broker", **links)
+    consumer = Consumer(settings.broker, "rota events", namespace=settings.namespace)
+    received: asyncio.Queue[Delivery] = asyncio.Queue()
+    await consumer.start(10)
+    try:
+        await consumer.declare()
+        await consumer.subscribe(EVENTS, received.put_nowait, keys)
+        if warning:
+            output.complain(warning)
+        while True:
+            event = json.loads((await received.get()).body)
+            data = event["data"]
+            words = [data["queue"], data.get("handler"), event["subject"], data.get("reason")]
+            output.report(event, "  ".join([output.when(event["time"]), f"{event['type']:13}", *filter(None, words)]))
+            sys.stdout.flush()
+    finally:
+        await consumer.close()

@@ -1,0 +1,106 @@
+"""`rota export` writes a day of history as gzipped JSON lines, one for each ended run.
+
+The lines have the same keys as `rota runs --history --json`. The command reads the day in pages, with a short transaction for
+each. That limits memory, and avoids a long snapshot, which would keep dead rows in all tables. The history of a past day never
+changes, so its export always consists of the same bytes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json as jsonlib
+import os
+import sys
+import zlib
+from contextlib import contextmanager
+from datetime import date, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO
+
+from rota.cli.render import output
+from rota.sched.base.durations import count_text, size_text
+from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rota.sched.client.client import Client
+    from rota.sched.store.views import Row
+
+
+def export_day(client: Client, text: str, out: str | None, *, force: bool) -> None:
+    """Writes a day to a file. If `out` is `-`, writes it to stdout and the report to stderr."""
+    day = _day(client, text)
+    if out == "-":
+        if sys.stdout.isatty():
+            raise UsageError("--out is '-', but stdout is a terminal: redirect it to a file or a pipe")
+        done = _write(client, day, sys.stdout.buffer)
+    else:
+        path = Path(out or f"rota-history-{day}.jsonl.gz")
+        with _whole_file(path, force=force) as sink:
+            done = {**_write(client, day, sink), "file": str(path)}
+    if not done["complete"]:
+        output.complain(f"{day} is not over yet: runs that end later are missing")
+    line = f"{day}: {count_text(done['rows'], 'run')}, {size_text(done['bytes'])}"
+    if done["file"]:
+        output.report(done, f"{line}, in {done['file']}")
+    elif output.scripted.get():
+        output.emit(done, sys.stderr)
+    else:
+        output.complain(line)
+
+
+def _day(client: Client, text: str) -> str:
+    """Parses a day (UTC): YYYY-MM-DD, or `today` or `yesterday` by the store's clock."""
+    back = {"today": 0, "yesterday": 1}.get(text)
+    try:
+        if back is None:
+            return str(date.fromisoformat(text))
+    except ValueError:
+        raise UsageError(f"--day is {text!r}: give a day (UTC) such as 2026-11-30, or yesterday") from None
+    today = client.run(client.store.status()).now[:10]
+    return str(date.fromisoformat(today) - timedelta(days=back))
+
+
+def _write(client: Client, day: str, sink: BinaryIO) -> Row:
+    """Writes a day, and returns the report for `--json`. Raises NotFound if the store has no history of that day."""
+    days = {row["day"]: row for row in client.run(client.store.find("day", Filter())).rows}
+    if day not in days:
+        raise NotFound(f"there is no history of {day}: `rota export --list` shows the available days")
+    packer, digest = zlib.compressobj(9, wbits=31), hashlib.sha256()  # 31 selects the gzip format
+    rows, size, which = 0, 0, Filter(day=day)
+    while True:
+        page = client.run(client.store.find("history", which))
+        text = "".join(jsonlib.dumps(row, ensure_ascii=False) + "\n" for row in page.rows)
+        packed = packer.compress(text.encode()) + (packer.flush() if page.after is None else b"")
+        sink.write(packed)
+        digest.update(packed)
+        rows, size = rows + len(page.rows), size + len(packed)
+        if page.after is None:
+            break
+        which = Filter(day=day, after=page.after)
+    written = {"bytes": size, "sha256": digest.hexdigest(), "complete": not days[day]["open"]}
+    return {"day": day, "rows": rows, **written, "file": None}
+
+
+@contextmanager
+def _whole_file(path: Path, *, force: bool) -> Iterator[BinaryIO]:
+    """Opens a file that appears under its name only when it is complete. After an error, no file is left.
+
+    Raises Refused if the file cannot be written, or if it exists and `force` is False.
+    """
+    part = path.with_name(f".{path.name}.{os.getpid()}.part")
+    try:
+        if path.exists() and not force:
+            raise Refused(f"{path} already exists: give --force to replace it, or another --out")
+        with part.open("xb") as sink:
+            try:
+                yield sink
+                sink.flush()
+                os.fsync(sink.fileno())
+                part.replace(path)
+            finally:
+                part.unlink(missing_ok=True)
+    except OSError as error:
+        raise Refused(f"cannot write {path}: {error.strerror or error}; give another --out") from error

@@ -1,0 +1,117 @@
+"""`rota limits` lists limits, and changes them without a deployment."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rota.cli import common
+from rota.cli.common import MAY_BE_EMPTY, REASON, STORE, add_group, command, count, text
+from rota.cli.render import output
+from rota.sched.base.durations import seconds
+
+if TYPE_CHECKING:
+    from rota.sched.model.limits import LimitChange
+    from rota.sched.store.views import Row
+
+group = add_group("limits", "List limits, and change them without a deployment.")
+KEY = {
+    "key": Annotated[
+        text("Only for this key, such as a customer or tenant. '' stands for runs without one.", "KEY"), MAY_BE_EMPTY
+    ]
+}
+Name = Annotated[
+    str, typer.Argument(metavar="NAME", help="The name of a limit in the code, queue:QUEUE or tenant:TENANT.")
+]
+
+
+@command("rota limits list", "rota limits list --json", options=STORE, group=group)
+def list_(store: str | None) -> None:
+    """List all limits, with the runs that they hold."""
+    with common.client(store) as client:
+        limits = client.run(client.store.limits())
+    columns: output.Columns = {
+        "LIMIT": "name",
+        "RULES": "rules",
+        "ACTIVE": "active",
+        "HELD": "held",
+        "OLDEST SINCE": lambda row: output.when(row["since"]),
+        "STATE": _state,
+    }
+    output.listing(limits, columns, "there are no limits: see `rota limits set --help`")
+
+
+@command(
+    "rota limits set stripe --running 50 --rate 10/s",
+    "rota limits set queue:reports --running 2",
+    "rota limits set stripe --key acme --weight 3",
+    options={
+        "running": count("The most runs at a time."),
+        "rate": text("The most starts, such as 10/s, 100/m or 5/h.", "RATE"),
+        **KEY,
+        "weight": count("The number of runs that the key starts in each of its turns. Default: 1."),
+        **STORE,
+    },
+    group=group,
+)
+def set_(name: Name, store: str | None, **rules: Any) -> None:
+    """Set a limit, also for runs that are waiting already.
+
+    This overrides the numbers in the code. Runs that have started continue.
+    """
+    from rota.sched.model.limits import EnforceLimits, SetLimit  # noqa: PLC0415 - keeps `rota --help` fast
+
+    _change(store, SetLimit(name, **rules), EnforceLimits())
+
+
+@command("rota limits unset stripe", "rota limits unset stripe --key acme", options={**KEY, **STORE}, group=group)
+def unset(name: Name, store: str | None, key: str | None) -> None:
+    """Remove what `rota limits set` has set. The numbers in the code apply again."""
+    from rota.sched.model.limits import UnsetLimit  # noqa: PLC0415 - as above
+
+    _change(store, UnsetLimit(name, key))
+
+
+@command(
+    "rota limits pause stripe --for 10m --reason 'maintenance until 9:00'",
+    options={"span": text("The length of the pause. Default: until you resume it.", "D", "--for"), **REASON, **STORE},
+    group=group,
+)
+def pause(name: Name, store: str | None, span: str | None, reason: str | None) -> None:
+    """Pause a limit.
+
+    No run with this limit starts. Those that have started continue.
+    """
+    from rota.sched.model.limits import EnforceLimits, PauseLimit  # noqa: PLC0415 - as above
+
+    with common.client(store) as client:
+        by = client.name
+    _change(store, PauseLimit(name, seconds(span, "--for") if span else None, by, reason), EnforceLimits())
+
+
+@command("rota limits resume stripe", options=STORE, group=group)
+def resume(name: Name, store: str | None) -> None:
+    """End the pause of a limit, and close its breaker."""
+    from rota.sched.model.limits import PauseLimit  # noqa: PLC0415 - as above
+
+    _change(store, PauseLimit(name, 0, ""))
+
+
+def _change(store: str | None, change: LimitChange, *more: LimitChange) -> None:
+    """Carries out a change of a limit, and prints the limit."""
+    with common.client(store) as client:
+        for each in (change, *more):
+            client.run(client.store.limits(each))
+        limits = {row["name"]: row for row in client.run(client.store.limits())}
+    name = getattr(change, "name", "")
+    row = limits.get(name)
+    text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"
+    output.report(row or {"name": name}, text_)
+
+
+def _state(row: Row) -> str:
+    if row["paused_until"] is None:
+        return "tries whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"
+    until = "until it is resumed" if row["paused_until"] > "9999" else f"until {output.when(row['paused_until'])}"
+    who = f" by {row['paused_by']}" if row["paused_by"] else ""
+    return f"paused {until}{who}" + (f": {row['paused_reason']}" if row["paused_reason"] else "")

@@ -1,0 +1,121 @@
+"""`rota parked` lists, replays and drops the messages that Rota could not use."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import typer
+from rota.cli import common
+from rota.cli.common import BROKER, add_group, command, count, flag, several, text
+from rota.cli.render import output
+from rota.sched.base.errors import Refused, UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable
+
+    from rota.sched.broker.parked import Parked
+    from rota.sched.broker.rabbitmq import Publisher
+
+group = add_group("parked", "List, replay or drop messages that Rota could not use.")
+CHOSEN = {
+    "ids": several("ID", "Messages, by the id that `rota parked list` prints."),
+    "reason": text("Only messages with this text in their reason.", "TEXT"),
+    "everything": flag("--all", "Select all parked messages."),
+    **BROKER,
+}
+
+
+@command(
+    "rota parked list --reason 'no handler' --body",
+    options={
+        "reason": CHOSEN["reason"],
+        "limit": count("The most messages to list. Default: 100."),
+        "body": flag("--body", "Also print the bodies, which may contain personal data."),
+        **BROKER,
+    },
+    group=group,
+)
+def list_(reason: str | None, limit: int | None, *, body: bool, **links: Any) -> None:
+    """List parked messages with their origin, time and reason.
+
+    The oldest message comes first.
+    """
+    columns: output.Columns = {"ID": "id", "TYPE": "type", "QUEUE": "queue", "PARKED AT (UTC)": "parked_at"}
+    columns = {**columns, "BYTES": "size", "REASON": "reason", **({"BODY": "body"} if body else {})}
+    output.listing(asyncio.run(_rows(links, reason or "", limit or 100, body=body)), columns, "nothing is parked")
+
+
+@command("rota parked replay order-7", "rota parked replay --reason 'queue mail'", options=CHOSEN, group=group)
+def replay(**which: Any) -> None:
+    """Publish parked messages to their original queues again.
+
+    If the cause is not fixed, they will be parked again.
+    """
+    asyncio.run(_settle("replayed", **which))
+
+
+@command("rota parked drop --all", options=CHOSEN, group=group)
+def drop(**which: Any) -> None:
+    """Delete parked messages."""
+    asyncio.run(_settle("dropped", **which))
+
+
+async def _settle(done: str, ids: list[str] | None, reason: str | None, *, everything: bool, **links: Any) -> None:
+    """Replays or drops the selected messages. Exits with code 1 if one was rejected or does not exist."""
+    from rota.sched.broker.parked import replay as again  # noqa: PLC0415 - loads the driver
+
+    if sum([bool(ids), bool(reason), everything]) != 1:
+        raise UsageError("no messages selected: give ids, --reason TEXT, or --all")
+    settled, missing, errors = 0, set(ids or []), list[tuple[str, str]]()
+    async with _messages(links) as (publisher, messages):
+        async for message, remove in messages:
+            if message.id not in ids if ids else (reason or "") not in message.reason:
+                continue
+            missing.discard(message.id)
+            try:
+                if done == "replayed":
+                    await again(publisher, message)
+            except (Refused, UsageError) as error:
+                errors.append((message.id, str(error)))
+                continue
+            remove()
+            settled += 1
+            output.report({"id": message.id, "done": done}, f"{message.id}: {done}")
+    errors += [(each, "no such message is parked: see `rota parked list`") for each in sorted(missing)]
+    for name, why in errors:
+        output.report({"id": name, "error": why}, f"{name}: {why}", write=output.complain)
+    if errors:
+        raise typer.Exit(1)
+    if not settled:
+        output.say("no parked message matches")
+
+
+async def _rows(links: dict[str, Any], reason: str, limit: int, *, body: bool) -> list[dict[str, Any]]:
+    rows: list[dict[str, Any]] = []
+    async with _messages(links) as (_, messages):
+        async for message, _ in messages:
+            if reason in message.reason:
+                rows.append({**message.to_json(), **({"body": message.text} if body else {})})
+            if len(rows) == limit:
+                break
+    return rows
+
+
+@asynccontextmanager
+async def _messages(
+    links: dict[str, Any],
+) -> AsyncIterator[tuple[Publisher, AsyncGenerator[tuple[Parked, Callable[[], None]], None]]]:
+    """Opens a connection. Returns it with the parked messages, each with a function that removes it."""
+    from rota.sched.broker.parked import parked  # noqa: PLC0415 - loads the driver
+    from rota.sched.broker.rabbitmq import Publisher  # noqa: PLC0415
+
+    settings = common.settings("broker", **links)
+    publisher = Publisher(settings.broker, "rota parked", namespace=settings.namespace)
+    await publisher.start(10)
+    try:
+        async with aclosing(parked(publisher)) as messages:
+            yield publisher, messages
+    finally:
+        await publisher.close()

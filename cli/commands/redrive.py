@@ -1,0 +1,161 @@
+"""`rota redrive` and `rota discard`.
+
+They process dead runs in batches, with one transaction for each. The first Ctrl-C stops after the current batch, and the second
+stops at once.
+"""
+
+from __future__ import annotations
+
+import signal
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rota.cli import common
+from rota.cli.common import DEATHS, MAY_BE_EMPTY, command, count, flag, json_object, several, text
+from rota.cli.render import output
+from rota.sched.base.errors import Unreachable, UsageError
+from rota.sched.model.dead import ELSEWHERE, SPARED
+
+if TYPE_CHECKING:
+    from typing import Self
+
+    from rich.progress import Progress
+    from rota.sched.model.dead import DeadResult
+
+WHICH = {
+    "runs": several("RUN", "Dead runs, as `rota dead` prints them: JOB@TIME. A job stands for all its dead runs."),
+    **DEATHS,
+    "everything": flag("--all", "Select all dead runs, instead of runs or filters."),
+    "limit": count("The most runs to process. Default: all that match."),
+    "max_redrives": count("Skip runs with this many redrives or more.", least=0),
+    "dry_run": flag("--dry-run", "Change nothing, and print what would be done."),
+}
+
+
+@command(
+    "rota redrive 0199c1d2-7b31-7c0e@2026-11-30T02:00:00.000000Z",
+    "rota redrive invoice-7",
+    "rota redrive --handler send_invoice --error timeout --since 2h --rate 10/s",
+    "rota redrive --all --max-redrives 3 --dry-run",
+    options={
+        **WHICH,
+        "rate": text("Rate at which the runs start, such as 10/s. Default: all at once.", "N/s"),
+        "args": text("New arguments for the runs.", "JSON", callback=json_object),
+    },
+)
+def redrive(
+    runs: list[str] | None, store: str | None, rate: str | None, args: dict[str, Any] | None, **which: Any
+) -> None:
+    """Run dead runs again.
+
+    Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
+    """
+    per_second = _rate(rate)
+    with common.client(store) as client, _Report("redriven", bool(runs), which["dry_run"]) as report:
+        done = client.redrive(*(runs or []), args=args, per_second=per_second, progress=report.portion, **which)
+        report.end(done, per_second)
+
+
+@command(
+    "rota discard --queue mail --until 7d --reason 'too late' --dry-run",
+    options={**WHICH, "reason": Annotated[text("The reason, for the runs' history.", "TEXT"), MAY_BE_EMPTY]},
+)
+def discard(runs: list[str] | None, store: str | None, **which: Any) -> None:
+    """Discard dead runs.
+
+    Name the runs, or select them with filters. They move to history, with your name and the reason.
+    """
+    with common.client(store) as client, _Report("discarded", bool(runs), which["dry_run"]) as report:
+        report.end(client.discard(*(runs or []), progress=report.portion, **which))
+
+
+def _rate(text: str | None) -> float | None:
+    try:
+        return None if text is None else float(text.removesuffix("/s"))
+    except ValueError:
+        raise UsageError(f"--rate is {text!r}: give a number, for example 10/s") from None
+
+
+@dataclass
+class _Report:
+    """Prints the results. As a context manager, it also handles Ctrl-C.
+
+    If the user `named` runs, or for scripts, it prints a line for each run. Otherwise it prints only counts.
+    """
+
+    verb: str
+    named: bool
+    dry_run: bool
+    taken: int = 0
+    interrupted: bool = False
+    bar: Progress | None = None
+
+    def __post_init__(self) -> None:
+        self.each = self.named or output.scripted.get()
+        self.done = f"would be {self.verb}" if self.dry_run else self.verb
+
+    def __enter__(self) -> Self:
+        self.before = signal.signal(signal.SIGINT, self._interrupt)
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        signal.signal(signal.SIGINT, self.before)
+        if self.bar is not None:
+            self.bar.stop()
+        if isinstance(error, KeyboardInterrupt) or (isinstance(error, Unreachable) and self.taken):
+            if output.scripted.get():
+                output.emit({self.verb: self.taken, "interrupted": True})
+            output.complain(f"interrupted: {self.taken} {self.done}; the same command continues with the rest")
+
+    def _interrupt(self, *_: object) -> None:
+        if self.interrupted:
+            raise KeyboardInterrupt
+        self.interrupted = True
+        output.complain("stopping after the current batch; press Ctrl-C again to stop now")
+
+    def portion(self, batch: DeadResult, total: int) -> None:
+        """Prints the runs of a batch, or updates the progress bar. `total` is the number of dead runs to read."""
+        self.taken += len(batch.runs)
+        if self.each:
+            for key in batch.runs:
+                output.report({**key._asdict(), "done": self.done}, f"{output.run_id(*key)} {self.done}")
+        elif sys.stderr.isatty():
+            if self.bar is None:
+                self.bar = _bar("dead runs", total)
+            self.bar.advance(self.bar.task_ids[0], batch.read)
+        if self.interrupted:
+            raise KeyboardInterrupt
+
+    def end(self, result: DeadResult, rate: float | None = None) -> None:
+        """Prints the runs that are still dead, and the counts. Exits with code 1 if a named run is still dead."""
+        for key, why in result.left.items() if self.each else ():
+            output.report({**key._asdict(), "error": why}, f"{output.run_id(*key)}: {why}", write=output.complain)
+        reasons = Counter(result.left.values())
+        if output.scripted.get():
+            alone, elsewhere = reasons.pop(SPARED, 0), reasons.pop(ELSEWHERE, 0)
+            counts = {"refused": reasons.total(), "left_alone": alone, "elsewhere": elsewhere, "more": result.more}
+            output.emit({self.verb: len(result), **counts, "dry_run": self.dry_run})
+        elif not self.named:
+            last = f", the last one in {output.duration(len(result) / rate)}" if rate and result.runs else ""
+            output.say(f"{len(result) or 'no'} {'run' if len(result) == 1 else 'runs'} {self.done}{last}")
+            for why, n in reasons.items():
+                output.say(f"{n} still dead: {why}")
+            if result.more:
+                output.say("more dead runs match: repeat the command, or give a higher --limit")
+        if self.named and result.left:
+            raise typer.Exit(1)
+
+
+def _bar(what: str, total: int) -> Progress:
+    """A progress bar on stderr, which disappears at the end."""
+    from rich.console import Console  # noqa: PLC0415 - only for people
+    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn  # noqa: PLC0415
+
+    columns = (TextColumn(what), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
+    bar = Progress(*columns, console=Console(stderr=True), transient=True)
+    bar.add_task("", total=total)
+    bar.start()
+    return bar

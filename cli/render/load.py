@@ -1,0 +1,99 @@
+"""`rota load` prints the fires of all stored schedules in the next 24 hours, and the spikes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING
+
+from rota.cli.render import output
+from rota.sched.base.durations import count_text
+from rota.sched.base.errors import UsageError
+from rota.sched.timing.load import Load, Planned, load
+from rota.sched.timing.schedule import Schedule
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rota.sched.store.views import Row
+
+
+def show_load(rows: Iterable[Row], jitter: float, *, cut: bool = False) -> None:
+    """Prints the load of the next 24 hours.
+
+    jitter: the jitter to try for all schedules, in seconds.
+    cut: whether there are more schedules than `rows`.
+    """
+    value, broken = forecast(rows, jitter)
+    for line in broken:
+        output.complain(line)
+    about = "about " if value["sampled"] else ""
+    output.report(
+        {**value, "cut": cut},
+        f"{count_text(value['schedules'], 'schedule')}, {about}{count_text(value['fires'], 'fire')} "
+        f"in the 24 hours from {value['from']}; "
+        f"the busiest minute has {value['peak']}, or {value['peak_with_jitter']} with a jitter of {jitter:g} s",
+    )
+    if cut:
+        output.say("there are more schedules: give a higher --limit, or leave it out")
+    output.table(["FROM (UTC)", "FIRES", "BUSIEST MINUTE", ""], _hours(value), "no fires")
+    cells = [[*list(spike.values())[:3], causes(spike)] for spike in value["spikes"]]
+    output.table(["SPIKE (UTC)", "FIRES", "WITH JITTER", "MAIN CAUSES"], cells, "no spikes")
+
+
+def forecast(rows: Iterable[Row], jitter: float) -> tuple[Row, list[str]]:
+    """The load of the 24 hours that begin with the next minute, ready for JSON, and the errors of invalid schedules."""
+    broken: list[str] = []
+    planned = list(_planned(rows, broken))
+    start = datetime.now(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
+    found = load(planned, start, jitter)
+    highest = sorted((n for n, fires in enumerate(found.due) if fires), key=lambda n: -found.due[n])[:5]
+    spikes = [_spike(found, minute) for minute in highest]
+    return {
+        "schedules": len(planned),
+        "jitter_s": jitter,
+        "from": _at(found, 0),
+        "fires": sum(found.due),
+        "sampled": found.sampled,
+        "peak": max(found.due),
+        "peak_with_jitter": max(found.spread),
+        "spikes": spikes,
+        "per_minute": found.due,
+        "per_minute_with_jitter": found.spread,
+    }, broken
+
+
+def _planned(rows: Iterable[Row], broken: list[str]) -> Iterator[Planned]:
+    """Yields the schedules that are not paused. Adds the errors of invalid ones to `broken`."""
+    for row in rows:
+        if row["paused"]:
+            continue
+        try:
+            schedule = replace(Schedule.from_json(row["schedule"]), max_runs=row["runs_left"])
+        except UsageError as error:
+            broken.append(f"job {row['id']}: {error}")
+        else:
+            yield Planned(row["id"], schedule, datetime.fromisoformat(row["scheduled_for"]))
+
+
+def _spike(found: Load, minute: int) -> Row:
+    causes = [{"schedule": text, "fires": fires} for text, fires in found.causes[minute].most_common(3)]
+    fires, spread = found.due[minute], found.spread[minute]
+    return {"at": _at(found, minute), "fires": fires, "fires_with_jitter": spread, "schedules": causes}
+
+
+def causes(spike: Row) -> str:
+    """The schedules that cause a spike."""
+    return ", ".join(f"{cause['fires']} of {cause['schedule']}" for cause in spike["schedules"])
+
+
+def _at(found: Load, minute: int) -> str:
+    return (found.start + timedelta(minutes=minute)).strftime("%Y-%m-%dT%H:%M:00Z")
+
+
+def _hours(value: Row) -> Iterator[tuple[object, ...]]:
+    due, start = value["per_minute"], datetime.fromisoformat(value["from"])
+    for begin in range(0, len(due), 60):
+        fires = due[begin : begin + 60]
+        bar = "#" * round(max(fires) / (max(due) or 1) * 40)
+        yield f"{start + timedelta(minutes=begin):%H:%M}", sum(fires), max(fires), bar

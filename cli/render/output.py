@@ -1,0 +1,174 @@
+"""Prints the output of commands: JSON for scripts, text and tables for people.
+
+Names, reasons and errors can contain text from anyone who may submit or cancel jobs. So all text passes through `shown`,
+`shown_line` or `json_line`, which keep it from controlling the terminal.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from contextvars import ContextVar
+from itertools import zip_longest
+from shutil import get_terminal_size
+from textwrap import wrap
+from typing import TYPE_CHECKING, Any, TextIO
+
+from rota.sched.base.durations import rough_text
+from rota.sched.base.ids import short
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+    from rich.table import Table
+    from rich.text import Text
+    from rota.sched.store.views import Row
+
+    Columns = Mapping[str, str | Callable[[Row], object]]
+    """The columns of a table: the title of each, with a key of the rows or a function of a row."""
+
+scripted: ContextVar[bool] = ContextVar("scripted", default=False)
+"""Whether the command was called with --json. In this case, `say` and `table` print nothing."""
+
+NARROW = 20
+"""The smallest width of a table's columns, except for the first."""
+
+# The last two ranges are embeddings, overrides and isolates, which change the order in which text is displayed.
+_CONTROLS = (*range(0x20), *range(0x7F, 0xA0), *range(0x202A, 0x202F), *range(0x2066, 0x206A))
+_IN_JSON = {code: f"\\u{code:04x}" for code in _CONTROLS}
+# Each character becomes one character, so that columns stay aligned. Newline and tab stay the same.
+_FOR_PEOPLE = {
+    code: chr(0x2400 + code) if code < 0x20 else "\N{REPLACEMENT CHARACTER}"
+    for code in _CONTROLS
+    if code not in {9, 10}
+}
+
+
+def shown(text: str) -> str:
+    """Replaces control characters with visible ones, except newline and tab."""
+    return text.translate(_FOR_PEOPLE)
+
+
+def shown_line(line: Text) -> Text:
+    """Does the same for a styled line, in place. Newlines become spaces."""
+    line.plain = shown(line.plain).replace("\n", " ")
+    return line
+
+
+def json_line(value: Any) -> str:
+    """Returns JSON on one line, with all control characters escaped. `json` itself does not escape DEL and U+0080 to U+009F."""
+    return json.dumps(value, ensure_ascii=False).translate(_IN_JSON)
+
+
+def emit(value: Any, stream: TextIO | None = None) -> None:
+    """Prints a JSON object on one line, by default to stdout."""
+    (stream or sys.stdout).write(json_line(value) + "\n")
+
+
+def say(text: str) -> None:
+    """Prints a line for people."""
+    if not scripted.get():
+        sys.stdout.write(shown(text) + "\n")
+
+
+def complain(text: str) -> None:
+    """Prints a line to stderr."""
+    sys.stderr.write(f"rota: {shown(text)}\n")
+
+
+def width() -> int:
+    """Returns the width of the terminal, or 200 for a file or pipe."""
+    return get_terminal_size().columns if sys.stdout.isatty() else 200
+
+
+def report(value: Any, *lines: str | Text, write: Callable[[str], None] = say) -> None:
+    """Prints a result: `value` for scripts, or `lines` for people."""
+    if scripted.get():
+        emit(value)
+        return
+    for line in lines:
+        if isinstance(line, str):
+            write(line)
+        else:
+            draw(shown_line(line))
+
+
+def draw(*picture: Table | Text) -> None:
+    """Prints styled lines or a table for people. The output has colours only on a terminal."""
+    from rich.console import Console  # noqa: PLC0415 - only for people
+
+    console = Console(markup=False, highlight=False, emoji=False, width=width())
+    with console.capture() as captured:
+        for each in picture:
+            console.print(each)
+    lines = (line.rstrip() for line in captured.get().rstrip("\n").split("\n"))
+    sys.stdout.write("\n".join(lines) + "\n")
+
+
+def table(columns: Sequence[str], rows: Iterable[Sequence[object]], empty: str) -> None:
+    """Prints a table, or the line `empty` if there are no rows. The first column is never cut, so that people can copy it.
+
+    If the terminal is too narrow, the other cells of each row are printed below the first one.
+    """
+    if scripted.get():
+        return
+    from rich.table import Table  # noqa: PLC0415 - only for people
+
+    cells = [["" if cell is None else shown(str(cell)) for cell in row] for row in rows]
+    if not cells:
+        say(empty)
+        return
+    first, *others = (max(map(len, column)) for column in zip_longest(columns, *cells, fillvalue=""))
+    narrowest = [min(each, NARROW) for each in others]
+    if first + sum(narrowest) + 2 * len(others) > width():
+        for row in cells:
+            _stacked(columns, row)
+        return
+    made = Table(box=None, pad_edge=False, header_style="bold")
+    for n, (column, least) in enumerate(zip(columns, [first, *narrowest], strict=True)):
+        made.add_column(column, no_wrap=n == 0, overflow="fold", min_width=least)
+    for row in cells:
+        made.add_row(*row)
+    draw(made)
+
+
+def _stacked(columns: Sequence[str], row: Sequence[str]) -> None:
+    """Prints a row as several lines: the first cell, and below it the others with their titles. Wraps only long cells."""
+    others = [f"{title} {cell}" for title, cell in zip(columns[1:], row[1:], strict=False) if cell]
+    text = "   ".join(each.replace(" ", "\xa0") if len(each) < 2 * NARROW else each for each in others)
+    lines = wrap(text.replace("\n", " "), width(), initial_indent="  ", subsequent_indent="  ")
+    say("\n".join([row[0], *lines]).replace("\xa0", " "))
+
+
+def listing(rows: Sequence[Row], columns: Columns, empty: str) -> None:
+    """Prints rows as JSON lines for scripts, or as a table for people."""
+
+    def cell(row: Row, column: str | Callable[[Row], object]) -> object:
+        if not isinstance(column, str):
+            return column(row)
+        return when(row[column]) if column.endswith("_at") else row[column]
+
+    for row in rows if scripted.get() else ():
+        emit(row)
+    table(list(columns), ([cell(row, column) for column in columns.values()] for row in rows), empty)
+
+
+def run_id(job_id: str, scheduled_for: str) -> str:
+    """Formats the name of a run with a shortened job id, for people."""
+    return f"{short(job_id)}@{scheduled_for}"
+
+
+def when(text: str | None) -> str:
+    """Formats a time in seconds precision, for people."""
+    return "" if text is None else text.replace("T", " ")[:19]
+
+
+def duration(seconds: float | None) -> str:
+    """Formats a duration for people. `-` stands for None."""
+    return "-" if seconds is None else rough_text(seconds)
+
+
+def paused_text(by: str | None, at: str | None, reason: str | None) -> str:
+    """Describes a pause: who paused it, when and why. There is no name if a scheduler paused the job."""
+    named = f"paused by {by} since {when(at)} UTC" if by else "paused"
+    return f"{named}: {reason}" if reason else named

@@ -1,0 +1,221 @@
+"""Formats jobs and runs for people: the columns of each list, and the details of a job."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from rota.cli.render import output
+from rota.sched.base.durations import count_text, size_text
+from rota.sched.base.ids import short
+from rota.sched.model.run import seconds_between
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from rich.text import Text
+    from rota.cli.render.output import Columns
+    from rota.sched.client.explain import Reason
+    from rota.sched.model.names import HandlerRow
+    from rota.sched.store.views import JobView, Row
+
+
+def schedule(job: Row) -> str:
+    """Describes the schedule of a job. Empty if the job runs once."""
+    stored = job["schedule"]
+    if not stored:
+        return ""
+    try:
+        return f"{stored['cron']} {stored.get('tz', 'UTC')}" if stored.get("cron") else f"every {stored['every']:g} s"
+    except (AttributeError, LookupError, TypeError, ValueError):  # the row was edited by hand
+        return f"{stored!s:.100}"
+
+
+def policies(job: Row) -> str:
+    """Describes the policies of a schedule that differ from the defaults."""
+    stored = job["schedule"] if isinstance(job["schedule"], dict) else {}
+    return ", ".join(_policy(name, value) for name, value in stored.items() if name not in {"cron", "every", "tz"})
+
+
+def _policy(name: str, value: object) -> str:
+    if isinstance(value, list):
+        more = [f"and {len(value) - 5} more"] if len(value) > 5 else []
+        return " ".join(map(str, [name, *value[:5], *more]))
+    unit = " s" if name in {"jitter", "grace", "catchup_window"} else ""
+    return f"{name} {value:g}{unit}" if isinstance(value, float) else f"{name} {value}{unit}"
+
+
+def job_state(job: Row) -> str:
+    """Describes the state of a job: scheduled, or paused by whom and why."""
+    if job["paused"]:
+        return output.paused_text(job["paused_by"], job["paused_at"], job["paused_reason"])
+    if job["queue_paused"]:
+        return "paused: its queue is paused"
+    return "waits until its run has ended" if job["held"] else "scheduled"
+
+
+def listed_state(job: Row) -> str:
+    """Describes the state of a job in a list, where nothing else says that it is overdue."""
+    late = f"overdue since {output.when(job['overdue']['overdue_at'])}, " if job["overdue"] else ""
+    return f"{late}{job_state(job)}"
+
+
+def reason(run: Row) -> str:
+    """Returns the reason of a run's outcome, or its latest error."""
+    if run.get("reason") or run.get("outcome") == "succeeded":
+        return str(run["reason"] or "")
+    match run.get("errors"):
+        case [*_, {"type": kind, "message": message}]:
+            return f"{kind}: {message}"
+    return ""
+
+
+def redriven(run: Row) -> str:
+    """Describes the redrives of a run: their number, and who made the last one."""
+    match run["lineage"]:
+        case [*_, {"by": by}]:
+            return f"{run['redrives']}, by {by}"
+    return ""
+
+
+_RUN: Columns = {
+    "RUN": lambda run: output.run_id(run["job_id"], run["scheduled_for"]),
+    "HANDLER": "handler",
+    "QUEUE": "queue",
+}
+COLUMNS: dict[str, Columns] = {
+    "job": {
+        "ID": lambda job: short(job["id"]),
+        "NAME": "name",
+        "HANDLER": "handler",
+        "QUEUE": "queue",
+        "NEXT RUN (UTC)": "next_run_at",
+        "SCHEDULE": schedule,
+        "POLICIES": policies,
+        "STATE": listed_state,
+    },
+    "run": {**_RUN, "STATE": "state", "ATTEMPT": "attempt", "BEGUN AT": "begun_at", "REASON": reason},
+    "history": {**_RUN, "OUTCOME": "outcome", "ATTEMPT": "attempt", "ENDED AT": "ended_at", "REASON": reason},
+    "dead": {**_RUN, "ATTEMPTS": "attempt", "REDRIVEN": redriven, "DIED AT (UTC)": "died_at", "REASON": "reason"},
+    "cause": {
+        "RUNS": "runs",
+        "HANDLER": "handler",
+        "QUEUE": "queue",
+        "LATEST (UTC)": "last_at",
+        "CAUSE": "cause",
+    },
+    "day": {
+        "DAY (UTC)": "day",
+        "RUNS": lambda day: f"~{day['rows']}",
+        "SIZE": lambda day: size_text(day["bytes"]),
+        "DELETED AT (UTC)": "goes_at",
+        "": lambda day: "not over" if day["open"] else "",
+    },
+}
+"""The columns of each list that `Store.find` returns."""
+
+_NOTES = {
+    "retry_at": "next attempt at {retry_at}",
+    "catchup": "claimed late",
+    "missed": "ticks skipped before this run: {missed}",
+    "expires_at": "expires at {expires_at} unless it starts before",
+    "unknown_since": "waiting for a worker that has its handler since {unknown_since}",
+    "progress": "{progress[fraction]:.0%} at {progress[at]}: {progress[note]}",
+    "checkpoint": "checkpoint {checkpoint}",
+    "cancel_requested": "cancel requested: {cancel_reason}",
+}
+"""The columns of a live run that get a line if they are set."""
+
+
+def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterable[Reason]) -> Iterator[str | Text]:
+    """Describes a job: why it waits, its next run, its live and dead runs, and its history.
+
+    The latest error has its traceback.
+    """
+    from rich.text import Text  # noqa: PLC0415 - keeps `rota --help` fast
+
+    yield f"job {view.id}: {view.state}"
+    for each in reasons:
+        line = f"  {each.title}. {each.text}" + (f" -> {each.remedy}" if each.remedy else "")
+        yield Text(line, "red") if each.code == "overdue" else line
+    runs = [*view.runs, *view.dead, *view.history]
+    whole = view.job is None and len(runs) == 1
+    failed = next((run for run in runs if any(error.get("traceback") for error in run["errors"] or [])), None)
+    if view.job:
+        yield from _future(view.job)
+    for run in view.runs:
+        yield from _run(
+            "run", run, run["state"], _live(run, handlers.get(run["handler"])), whole=whole, trace=run is failed
+        )
+    for run in view.dead:
+        yield from _run("dead", run, "dead", whole=whole, trace=run is failed)
+    for run in view.history:
+        yield from _run("past", run, run["outcome"], whole=whole, trace=run is failed)
+
+
+def _future(job: Row) -> Iterator[str]:
+    from rota.sched.model.edits import change_text  # noqa: PLC0415 - keeps `rota --help` fast
+
+    named = f"{job['name']}, " if job["name"] else ""
+    yield f"  {named}{job['handler']} on {job['queue']}, next at {job['next_run_at']}, version {job['version']}"
+    yield "  " + ", ".join(filter(None, [schedule(job) or "once", policies(job)]))
+    yield f"  args {_brief(job['args'])}"
+    if job["runs_left"] is not None:
+        yield f"  ends after {count_text(job['runs_left'], 'more run')}"
+    if job["policy"]:
+        yield f"  own policy: {_brief(job['policy'])}"
+    if job["paused"] or job["queue_paused"] or job["held"]:
+        yield f"  {job_state(job)}"
+    for change in job["changes"]:
+        yield f"  {change_text(change)}"
+
+
+def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: bool, trace: bool) -> Iterator[str]:
+    """Describes a run. With `whole`, also its arguments. With `trace`, also the traceback of its latest error."""
+    key, ended = output.run_id(run["job_id"], run["scheduled_for"]), run.get("ended_at") or run.get("died_at")
+    took = f", took {output.duration(seconds_between(run['begun_at'], ended))}" if ended and run["begun_at"] else ""
+    yield f"{title} {key}: {state}, attempt {run['attempt']}{took}, {run['handler']} on {run['queue']}"
+    if why := reason(run):
+        yield f"  {why}"
+    if whole:
+        yield f"  args {_brief(run['args'])}"
+    if run.get("result") is not None:
+        yield f"  result {_brief(run['result'])}"
+    if run.get("late_result"):
+        yield f"  result {run['late_result']}: the transaction has committed, but the handler's result has not followed"
+    if run["losses"]:
+        yield f"  {count_text(run['losses'], 'worker was', 'workers were')} lost while running it"
+    yield from more
+    for redrive in run["lineage"] or []:
+        at = output.when(redrive["at"])
+        yield f"  redriven at {at} by {redrive['by']}, after {redrive['attempts']} attempts: {redrive['reason']}"
+    errors = run["errors"] or []
+    for error in errors:
+        after = ", after its commit" if error.get("after_commit") else ""
+        yield f"  attempt {error.get('attempt')}{after}: {error.get('type')}: {error.get('message')}"
+        if trace and error is next(each for each in reversed(errors) if each.get("traceback")):
+            yield from (f"    {line}" for line in error["traceback"].splitlines())
+
+
+def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
+    running = run["state"] == "running"
+    if running:
+        timeout = (run["policy"] or {}).get("timeout") or (handler.options.get("timeout") if handler else None)
+        yield f"  begun at {run['begun_at']} by member {run['owner']}" + (f", timeout {timeout:g} s" if timeout else "")
+    elif waits := run.get("waits"):
+        more = f", {count_text(waits['ahead'], 'run')} ahead of it" if waits["ahead"] else ""
+        yield f"  held by limit {waits['limit']} since {output.when(run['due_at'])}: {waits['why']}{more}"
+    values = {
+        **run,
+        "retry_at": None if running else run["retry_at"],
+        "missed": "too many to count" if run["missed"] is None else run["missed"],
+        "checkpoint": None if run["checkpoint"] is None else _brief(run["checkpoint"]),
+    }
+    for name, text in _NOTES.items():
+        if values[name]:
+            yield "  " + text.format_map(values)
+
+
+def _brief(value: object) -> str:
+    text = json.dumps(value, ensure_ascii=False)
+    return text if len(text) <= 200 else f"{text[:199]}…"

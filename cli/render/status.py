@@ -1,0 +1,192 @@
+"""Formats the status for `rota status` and `rota top`. The lines fit into 80 columns."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from textwrap import wrap
+from typing import TYPE_CHECKING
+
+from rich.text import Text
+from rota.cli.render.output import duration, when
+from rota.sched.base.ids import short
+from rota.sched.model.expect import overdue_text
+from rota.sched.store.common.overdue import LISTED
+from rota.sched.store.status import DEGRADED
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from rota.sched.store.status import StatusView
+
+ALWAYS = ("succeeded", "dead", "cancelled")
+"""The outcomes that are shown even if their count is 0."""
+SHOWN = 3
+"""The most overdue schedules that are shown."""
+WIDTH = 98
+"""The largest width that is used."""
+
+
+class Rates:
+    """Computes the ended attempts per second of each member, from the counters in its last two heartbeats."""
+
+    def __init__(self) -> None:
+        self._beats: dict[int, tuple[float, Mapping[str, int]]] = {}
+        self._rates: dict[int, dict[str, float]] = {}
+
+    def add(self, view: StatusView) -> None:
+        """Adds a new status."""
+        now = datetime.fromisoformat(view.now).timestamp()
+        before, self._beats = self._beats, {m["id"]: (now - m["beat_s"], m["ended"]) for m in view.members}
+        self._rates = {member: self._rates.get(member, {}) for member in self._beats}
+        for member in self._beats.keys() & before.keys():
+            (began, first), (at, last) = before[member], self._beats[member]
+            if at - began < 0.2:
+                self._beats[member] = before[member]  # still the same heartbeat
+            elif any(last.get(kind, 0) < n for kind, n in first.items()):
+                self._rates[member] = {}  # the counters were reset, because a new day has begun
+            else:
+                self._rates[member] = {kind: (n - first.get(kind, 0)) / (at - began) for kind, n in last.items()}
+
+    def of(self, member: int) -> dict[str, float]:
+        """Returns the rates of a member. They are empty until it has sent two heartbeats."""
+        return self._rates.get(member, {})
+
+    def total(self) -> dict[str, float]:
+        """Returns the sum of all members' rates."""
+        kinds = {kind for rates in self._rates.values() for kind in rates}
+        return {kind: sum(rates.get(kind, 0.0) for rates in self._rates.values()) for kind in kinds}
+
+
+def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, height: int | None = None) -> list[Text]:
+    """Returns the lines of the status.
+
+    height: the number of lines that fit. It limits what is listed, and of several problems, only the first ones are explained.
+    """
+    width = min(width, WIDTH)
+    why = [Text(f"  {name}: {'; '.join(DEGRADED.get(name, ()))}", "red") for name in view.degraded]
+    if height:
+        why = [
+            Text(line)
+            for each in why[:2]
+            for line in wrap(each.plain.strip(), width - 2, initial_indent="  ", subsequent_indent="    ")
+        ]
+        for each in why:
+            each.stylize("red")
+    top = [_head(view), *why, *_totals(view, rates), *_troubles(view, width)]
+    members, queues = _members(view, rates, width), [*_queues(view, width), *_limits(view, width)]
+    if height:
+        room = max(4, height - len(top) - 2)
+        share = max(room // 2, room - len(queues))
+        members = _cut(members, share, "members")
+        queues = _cut(queues, room - len(members), "queues")
+    return [*top, Text(), *members, Text(), *queues]
+
+
+def _head(view: StatusView) -> Text:
+    state = Text("schedules are overdue", "bold red") if view.overdue else Text("healthy", "green")
+    if view.degraded:
+        state = Text("degraded: " + ", ".join(view.degraded), "bold red")
+    owned = "partitions {owned} owned, {unowned} unowned".format_map(view.partitions)
+    return Text.assemble(f"{view.now[:19].replace('T', ' ')} UTC   ", state, f"   {owned}")
+
+
+def _totals(view: StatusView, rates: Rates | None) -> Iterable[Text]:
+    def about(name: str, n: int) -> str:
+        return f"~{n}" if name in view.estimated else str(n)
+
+    yield _line("jobs", {name: about(f"jobs.{name}", view.jobs[name]) for name in ("scheduled", "due", "paused")})
+    parked = {"parked": view.parked} if view.parked else {}
+    yield _line("runs", {**view.runs, "dead": about("dead", view.dead), **parked})
+    rare = {"superseded": sum(view.superseded.values()), "republished": sum(view.republished.values())}
+    ended = {name: n for name, n in {**view.ended, **rare}.items() if n or name in ALWAYS}
+    yield _line("today", {**ended, "retries": view.returned.get("retry", 0)})
+    if rates:
+        total = rates.total()
+        names = {"succeeded": "succeeded", "dead": "dead", "retries": "retry"}
+        yield _line("rate", {name: f"{total.get(kind, 0.0):.1f}/s" for name, kind in names.items()})
+    yield _line(
+        "oldest", {"due": duration(view.lag["oldest_due_s"]), "running": duration(view.lag["oldest_running_s"])}
+    )
+    lags = {
+        name: [duration(view.lag[name][share]) for share in ("p50", "p99")] for name in ("schedule", "queue", "run")
+    }
+    yield _line("lag", {name: f"{median}, p99 {worst}" for name, (median, worst) in lags.items()})
+
+
+def _line(title: str, figures: Mapping[str, object]) -> Text:
+    return Text.assemble((f"{title:8}", "bold"), "   ".join(f"{name} {value}" for name, value in figures.items()))
+
+
+def _troubles(view: StatusView, width: int) -> Iterable[Text]:
+    """Yields the first overdue schedules, the last death, and the oldest day of history that should have been deleted."""
+    for each in view.overdue[:SHOWN]:
+        paused = " (paused)" if each["paused"] else ""
+        yield Text(
+            _short(f"overdue {each['name'] or short(each['job_id'])}{paused}: {overdue_text(each)}", width), "red"
+        )
+    if (more := len(view.overdue) - SHOWN) > 0:
+        yield Text(f"        and {more}{'+' if len(view.overdue) == LISTED else ''} more: see `rota jobs`", "red")
+    if death := view.last_death:
+        reason = " ".join(death["reason"].split())
+        text = f"{duration(death['age_s'])} ago   {short(death['job_id'])}   {death['handler']} on {death['queue']}: {reason}"
+        yield Text.assemble(("died    ", "bold"), (_short(text, width - 8), "red" if death["age_s"] < 3600 else ""))
+    for day in view.history.get("late", [])[:1]:
+        yield Text(
+            _short(f"late    {day['day']} since {day['since'][:16]}: {day['why'] or 'see rota doctor'}", width), "red"
+        )
+
+
+def _members(view: StatusView, rates: Rates | None, width: int) -> list[Text]:
+    host = width - 64
+    form = f"{{:>6}} {{:9}} {{:{host}}} {{:>7}} {{:>5}} {{:>7}} {{:>8}} {{:>7}} {{:>7}}"
+    lines = [Text(form.format("MEMBER", "KIND", "HOST", "PID", "PARTS", "RUNNING", "TODAY", "RATE", "BEAT"), "bold")]
+    for m in view.members:
+        silent = m["state"] == "silent"
+        done = sum(m["ended"].get(kind, 0) for kind in ALWAYS)
+        rate = rates.of(m["id"]) if rates else {}
+        speed = "silent" if silent else f"{sum(rate.get(kind, 0.0) for kind in ALWAYS):.0f}/s" if rate else "-"
+        process = (m["id"], m["kind"], _short(m["host"], host), m["pid"], m["partitions"], m["running"])
+        lines.append(Text(form.format(*process, done, speed, duration(m["beat_s"])), "red" if silent else ""))
+    return lines
+
+
+def _queues(view: StatusView, width: int) -> list[Text]:
+    name = width - 40
+    form = f"{{:{name}}} {{:>9}} {{:>9}} {{:>9}} {{:>9}}"
+    lines = [Text(form.format("QUEUE", "READY", "CONSUMERS", "CAP", "DEAD"), "bold")]
+    for q in view.queues:
+        more = "+" if f"queues.{q['name']}.dead" in view.estimated else ""
+        ready, consumers = ("?" if q[each] is None else q[each] for each in ("ready", "consumers"))
+        cells = (_short(q["name"], name), ready, consumers, q["cap"], f"{q['dead']}{more}")
+        lines.append(Text(form.format(*cells), "yellow" if q["paused"] or q["capped"] else ""))
+        if q["paused"]:
+            why = f": {q['paused_reason']}" if q["paused_reason"] else ""
+            lines.append(Text(_short(f"  paused by {q['paused_by']}{why}", width), "yellow"))
+        elif q["capped"]:
+            lines.append(Text("  capped: jobs wait in the store until the workers catch up", "yellow"))
+    return lines
+
+
+def _limits(view: StatusView, width: int) -> list[Text]:
+    """Lists the limits that hold runs or are paused."""
+    name = width - 40
+    form = f"{{:{name}}} {{:>9}} {{:>9}} {{:>19}}"
+    lines = [Text(), Text(form.format("LIMIT", "ACTIVE", "HELD", "OLDEST SINCE"), "bold")]
+    for limit in view.limits:
+        if limit["held"] or limit["paused_until"]:
+            cells = (_short(limit["name"], name), limit["active"], limit["held"], when(limit["since"]) or "-")
+            lines.append(Text(form.format(*cells), "yellow" if limit["paused_until"] else ""))
+        if limit["paused_until"]:
+            why = f": {limit['paused_reason']}" if limit["paused_reason"] else ""
+            lines.append(Text(_short(f"  paused by {limit['paused_by']}{why}", width), "yellow"))
+    return lines if len(lines) > 2 else []
+
+
+def _cut(lines: list[Text], room: int, what: str) -> list[Text]:
+    if len(lines) <= room:
+        return lines
+    return [*lines[: room - 1], Text(f"  and {len(lines) - room + 1} more {what}", "dim")]
+
+
+def _short(text: str, width: int) -> str:
+    return text if len(text) <= width else text[: width - 1] + "…"

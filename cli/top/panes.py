@@ -1,0 +1,267 @@
+"""The panes of `rota top`, and what its keys do. It draws lines of text, and reads no terminal."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import sys
+from textwrap import wrap
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rich.text import Text
+from rota.cli.actions import ACTIONS, command, runs_of
+from rota.cli.render import output, rows
+from rota.cli.render.status import Rates, picture
+from rota.sched.base.ids import short
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import Row, RowKind
+
+LISTED = 500
+"""The most rows of a pane."""
+
+
+class Pane(NamedTuple):
+    """A list. The last column gets the rest of the line.
+
+    kind: the rows of the store that it lists. None for queues, which are in the status.
+    columns: the title, the width and the value of each column.
+    keys: the actions of its rows by their keys. An action may depend on the row.
+    target: the fields of the row that an action needs.
+    """
+
+    title: str
+    kind: RowKind | None
+    columns: Sequence[tuple[str, int, Callable[[Row], object]]]
+    keys: Mapping[str, Callable[[Row], str]]
+    target: Callable[[Row], dict[str, str]]
+
+
+def _job(row: Row) -> dict[str, str]:
+    return {"id": row["name"] or short(row["id"])}
+
+
+def _run(row: Row) -> dict[str, str]:
+    return {"id": output.run_id(row["job_id"], row["scheduled_for"])}
+
+
+PANES = (
+    None,  # the status
+    Pane(
+        "Schedules",
+        "schedule",
+        [
+            ("NAME", 24, lambda job: job["name"] or short(job["id"])),
+            ("NEXT RUN (UTC)", 19, lambda job: output.when(job["next_run_at"])),
+            ("SCHEDULE", 20, rows.schedule),
+            ("STATE", 0, rows.listed_state),
+        ],
+        {"p": lambda job: "resume" if job["paused"] else "pause", "t": lambda _: "trigger", "c": lambda _: "cancel"},
+        _job,
+    ),
+    Pane(
+        "Runs",
+        "run",
+        [
+            ("RUN OF (UTC)", 19, lambda run: output.when(run["scheduled_for"])),
+            ("STATE", 8, lambda run: run["state"]),
+            ("HANDLER", 20, lambda run: run["handler"]),
+            ("QUEUE", 10, lambda run: run["queue"]),
+            ("REASON", 0, rows.reason),
+        ],
+        {"c": lambda _: "cancel"},
+        _run,
+    ),
+    Pane(
+        "Dead",
+        "cause",
+        [
+            ("RUNS", 5, lambda cause: cause["runs"]),
+            ("HANDLER", 20, lambda cause: f"{cause['handler']} on {cause['queue']}"),
+            ("LATEST (UTC)", 12, lambda cause: output.when(cause["last_at"])[5:16]),
+            ("CAUSE", 0, lambda cause: cause["cause"]),
+        ],
+        {"r": lambda _: "redrive", "x": lambda _: "discard"},
+        runs_of,
+    ),
+    Pane(
+        "Queues",
+        None,
+        [
+            ("QUEUE", 30, lambda queue: queue["name"]),
+            ("READY", 8, lambda queue: "?" if queue["ready"] is None else queue["ready"]),
+            ("WORKERS", 8, lambda queue: "?" if queue["consumers"] is None else queue["consumers"]),
+            ("DEAD", 6, lambda queue: queue["dead"]),
+            ("STATE", 0, lambda queue: f"paused by {queue['paused_by']}" if queue["paused"] else ""),
+        ],
+        {"p": lambda queue: "resume" if queue["paused"] else "pause"},
+        lambda queue: {"queue": queue["name"]},
+    ),
+)
+"""The panes, by their keys 1 to 5."""
+
+
+class Top:
+    """The state of `rota top`, and its reactions to keys.
+
+    run: runs one of the store's transactions.
+    store: the URL of the store, for the commands that keys start.
+    """
+
+    def __init__(self, run: Callable[[Any], Any], source: Any, store: str) -> None:
+        self._run = run
+        self._source = source
+        self._store = store
+        self._rates = Rates()
+        self.view: StatusView | None = None
+        self._rows: list[Row] = []
+        self._pane = 0
+        self._cursor = 0
+        self._filter = ""
+        self._typing = False
+        self._page: list[str] = []
+        """The lines of a run or job that the user has opened."""
+        self._asked: list[str] = []
+        """A command that waits for a confirmation."""
+        self.note = ""
+
+    def refresh(self) -> None:
+        """Reads the status and the rows of the pane."""
+        self.view = self._run(self._source.status())
+        self._rates.add(self.view)
+        pane, number = PANES[self._pane], self._pane
+        if pane is None:
+            return
+        found = self.view.queues
+        if pane.kind is not None:
+            found = self._run(self._source.find(pane.kind, Filter(recent=True, limit=LISTED))).rows
+        if number == self._pane:  # the user has not changed it meanwhile
+            self._rows = found
+
+    def _shown(self) -> list[Row]:
+        """The rows that match the filter."""
+        pane = PANES[self._pane]
+        if pane is None or not self._filter:
+            return self._rows
+        word = self._filter.lower()
+        return [row for row in self._rows if any(word in str(value(row)).lower() for _, _, value in pane.columns)]
+
+    def press(self, key: str) -> bool:
+        """Reacts to a key. Returns False if the user quits."""
+        if self._typing:
+            self._type(key)
+        elif self._asked:
+            words, self._asked = self._asked, []
+            self.note = self._carry_out(words) if key == "y" else "nothing was changed"
+        elif key in {"q", "Q", "ctrl-c"}:
+            if not self._page:
+                return False
+            self._page = []
+        elif key in {"escape", "left"}:
+            self._page, self._filter = [], ""
+        elif key in "12345":
+            self._pane, self._cursor, self._filter, self._rows, self._page = int(key) - 1, 0, "", [], []
+            self.note = ""
+        elif key in {"up", "down", "k", "j"}:
+            self._cursor = max(0, self._cursor + (1 if key in {"down", "j"} else -1))
+        elif key == "/":
+            self.note = ""
+            self._typing, self._filter = True, ""
+        else:
+            self._act(key)
+        return True
+
+    def _type(self, key: str) -> None:
+        if key in {"enter", "escape"}:
+            self._typing = False
+        elif key == "backspace":
+            self._filter = self._filter[:-1]
+        elif len(key) == 1:
+            self._filter, self._cursor = self._filter + key, 0
+
+    def _act(self, key: str) -> None:
+        """Opens the chosen row, or asks before an action on it."""
+        pane, found = PANES[self._pane], self._shown()
+        if pane is None or not found or self._page:
+            return
+        row = found[min(self._cursor, len(found) - 1)]
+        target = pane.target(row)
+        if key in {"enter", "right"}:
+            words = (
+                ["show", target["id"]]
+                if "id" in target
+                else ["dead", *(f"--{n}={v}" for n, v in target.items() if n != "limit")]
+            )
+            self._page, self._cursor = self._output(words).splitlines(), 0
+        elif choose := pane.keys.get(key):
+            action = ACTIONS[choose(row)]
+            self._asked = command(action, {**{each.name: each.value for each in action.inputs}, **target})
+
+    def _carry_out(self, words: list[str]) -> str:
+        return " ".join(self._output(words).split("\n")[-3:])
+
+    def _output(self, words: list[str]) -> str:
+        env = {**os.environ, "ROTA_STORE": self._store, "ROTA_DEBUG": "", "COLUMNS": "200"}
+        done = subprocess.run(  # noqa: S603 - Rota's own commands
+            [sys.executable, "-m", "rota.cli", *words], env=env, capture_output=True, text=True, check=False
+        )
+        return (done.stdout + done.stderr).strip()
+
+    # Drawing.
+
+    def lines(self, width: int, height: int) -> list[Text]:
+        """Returns the lines of the screen, except for the title."""
+        pane, foot = PANES[self._pane], self._foot()
+        if self._page:
+            page = [part for line in self._page for part in wrap(line, width, subsequent_indent="    ") or [""]]
+            self._cursor = max(0, min(self._cursor, len(page) - height + 1))
+            return [*map(Text, page[self._cursor :][: height - 1]), foot]
+        if pane is None:
+            assert self.view is not None
+            return [*picture(self.view, self._rates, width, height - 1), foot]
+        found, room = self._shown(), height - 2
+        self._cursor = max(0, min(self._cursor, len(found) - 1))
+        first = max(0, self._cursor - room + 1)
+        drawn = [Text(_line(pane, [title for title, _, _ in pane.columns], width), "bold")]
+        for number, row in enumerate(found[first : first + room], first):
+            cells = [" ".join(str(value(row)).split()) for _, _, value in pane.columns]
+            style = "red" if row.get("overdue") else ""
+            drawn.append(Text(_line(pane, cells, width), "reverse" if number == self._cursor else style))
+        drawn += [] if found else [Text("nothing here")]
+        return [*drawn, *[Text()] * (height - 1 - len(drawn)), foot]
+
+    def tabs(self) -> Text:
+        """The names of the panes, each with its key."""
+        names = ["Status", *(pane.title for pane in PANES if pane)]
+        parts = [(f" {n + 1} {name} ", "reverse" if n == self._pane else "") for n, name in enumerate(names)]
+        return Text.assemble(*parts)
+
+    def _foot(self) -> Text:
+        """The last line: a question, an answer, or the keys."""
+        pane = PANES[self._pane]
+        if self._typing:
+            return Text(f"/{self._filter}_", "bold")
+        if self._asked:
+            return Text(f"Press y to run: {shlex.join(['rota', *self._asked])}", "bold yellow")
+        if self.note:
+            return Text(self.note, "bold")
+        if self._page:
+            return Text("Up and Down scroll   Esc goes back", "dim")
+        if self._filter:
+            return Text(f"/{self._filter}   Esc shows all", "bold")
+        keys = {key: ACTIONS[choose({"paused": False})].title for key, choose in pane.keys.items()} if pane else {}
+        acts = "".join(f"   {key} {title.lower()}" for key, title in keys.items())
+        return Text(f"Enter opens   / filters{acts}   q quits" if pane else "1 to 5 change the view   q quits", "dim")
+
+
+def _line(pane: Pane, cells: Sequence[str], width: int) -> str:
+    """A line of a list. Only its last column is as wide as the rest of the line."""
+    sizes = [size for _, size, _ in pane.columns]
+    last = max(8, width - sum(sizes) - len(sizes) + 1)
+    parts = [f"{cell[: size or last]:{size or last}}" for cell, size in zip(cells, sizes, strict=True)]
+    return " ".join(parts)[:width]

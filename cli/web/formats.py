@@ -1,0 +1,157 @@
+"""Formats values for the pages of the console."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from functools import wraps
+from typing import TYPE_CHECKING, Any
+
+from cron_descriptor import Options, get_description
+from markupsafe import Markup
+from rota.cli.render import rows
+from rota.sched.base.durations import duration_text, rough_text
+from rota.sched.base.ids import short
+from rota.sched.model.edits import change_text
+from rota.sched.model.expect import overdue_text
+from rota.sched.model.run import seconds_between
+from rota.sched.timing.zones import zone
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.store.views import Row
+
+
+_UNITS = ((86_400, "d"), (3600, "h"), (60, "min"))
+
+
+def plain(at: str | None) -> str:
+    """A time to the second, with its zone."""
+    return f"{at[:19].replace('T', ' ')} UTC" if at else ""
+
+
+def sentence(text: str) -> str:
+    """A text that begins with a capital letter. Jinja's own filter would change the other letters, too."""
+    return text[:1].upper() + text[1:]
+
+
+def moment(at: str | None, now: str) -> Markup:
+    """A time, and how far it is from now. The date is left out if it is today's."""
+    if not at:
+        return Markup("")
+    shown, span = plain(at), seconds_between(now, at)
+    away = f"in {_rough(span)}" if span > 0 else f"{_rough(-span)} ago"
+    short_ = shown[11:] if at[:10] == now[:10] else shown
+    return Markup('<time datetime="{}" title="{}">{}</time> <small>{}</small>').format(at, shown, short_, away)
+
+
+def _rough(span: float) -> str:
+    """A span in one unit, such as `5 min`."""
+    size, unit = next((each for each in _UNITS if span >= each[0]), (1, "s"))
+    return f"{span / size:.0f} {unit}"
+
+
+def duration(seconds: float | None) -> str:
+    """A measured duration."""
+    return "" if seconds is None else rough_text(seconds)
+
+
+def took(run: Row) -> str:
+    """The duration of the last attempt of an ended run."""
+    end = run.get("ended_at") or run.get("died_at")
+    return rough_text(max(0.0, seconds_between(run["begun_at"], end))) if end and run["begun_at"] else ""
+
+
+def expression(job: Row) -> str:
+    """The cron expression of a schedule, with its time zone. Empty for an interval."""
+    return rows.schedule(job) if (job["schedule"] or {}).get("cron") else ""
+
+
+def schedule(job: Row) -> str:
+    """A schedule in words, such as `At 02:00`."""
+    stored = job["schedule"]
+    if not stored:
+        return "once"
+    options = Options()
+    options.use_24hour_time_format = True
+    try:
+        return (
+            get_description(stored["cron"], options)
+            if stored.get("cron")
+            else f"every {duration_text(stored['every'])}"
+        )
+    except Exception:  # noqa: BLE001 - the row may hold anything, and some expressions have no description
+        return rows.schedule(job)
+
+
+def local(job: Row) -> str:
+    """The next run of a schedule in its own time zone. Empty if that is UTC."""
+    try:
+        name = job["schedule"]["tz"]
+        return f"{datetime.fromisoformat(job['next_run_at']).astimezone(zone(name)):%Y-%m-%d %H:%M} {name}"
+    except Exception:  # noqa: BLE001 - as above
+        return ""
+
+
+def state(run: Row) -> str:
+    """The state of a live run, or the outcome of an ended one."""
+    return str(run.get("state") or run.get("outcome") or "dead")
+
+
+def latest(run: Row) -> Any:
+    """When a run ended, or else when its last attempt began."""
+    return run.get("ended_at") or run.get("died_at") or run["begun_at"]
+
+
+def run_id(run: Row) -> str:
+    """The name of a run."""
+    return f"{run['job_id']}@{run['scheduled_for']}"
+
+
+def as_json(value: Any) -> str:
+    """A JSON value on several lines."""
+    return json.dumps(value, ensure_ascii=False, indent=2)
+
+
+def percent(part: float) -> str:
+    """A part as a percentage."""
+    return f"{part:.0%}"
+
+
+def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:
+    """People can edit the store by hand. A value that cannot be formatted becomes a question mark, and does not hide the others."""
+
+    @wraps(filter_)
+    def format_(*values: Any) -> Any:
+        try:
+            return filter_(*values)
+        except Exception:  # noqa: BLE001 - a row may hold anything
+            return "?"
+
+    return format_
+
+
+_ALL: dict[str, Callable[..., Any]] = {
+    "as_json": as_json,
+    "change": change_text,
+    "duration": duration,
+    "expression": expression,
+    "job_state": rows.job_state,
+    "latest": latest,
+    "local": local,
+    "moment": moment,
+    "overdue": overdue_text,
+    "percent": percent,
+    "plain": plain,
+    "policies": rows.policies,
+    "reason": rows.reason,
+    "run_id": run_id,
+    "schedule": schedule,
+    "sentence": sentence,
+    "short": short,
+    "state": state,
+    "took": took,
+}
+FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
+"""The filters of the templates."""

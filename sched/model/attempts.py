@@ -1,0 +1,129 @@
+"""The values that schedulers, workers and the store exchange about a run, from its dispatch to its end. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.ids import RunKey
+
+
+class Dispatch(NamedTuple):
+    """A run with its dispatch number, ready to be published. Times come from the store."""
+
+    dispatch: int
+    job_id: str
+    scheduled_for: str
+    queue: str
+    handler: str
+    tenant: str | None
+
+
+class Begun(NamedTuple):
+    """An attempt that the store has assigned to a worker. `args`, `policy` and `checkpoint` are JSON text.
+
+    policy: the job's own policy.
+    failures: the number of earlier errors of the run. Only the latest ones are kept, so it stops growing.
+    catchup, missed: as in `rota.sched.timing.plan.NewRun`.
+    blocked: an earlier attempt blocked the event loop of its worker (`workers/blocked.py`).
+    limited: the run has limits, so it waits for a retry in the store, without a slot.
+    """
+
+    key: RunKey
+    fence: int
+    handler: str
+    args: str
+    tenant: str | None
+    attempt: int
+    losses: int
+    failures: int
+    schedule_lag: float
+    queue_lag: float
+    policy: str | None = None
+    checkpoint: str | None = None
+    catchup: bool = False
+    missed: int | None = 0
+    blocked: bool = False
+    limited: bool = False
+
+
+class Standing(NamedTuple):
+    """The current state of a run whose begin or end the store rejected.
+
+    state: None if the run no longer exists.
+    seconds: the time until it makes sense to try again: the rest of the retry delay, or of the owner's lease.
+    locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
+    """
+
+    state: str | None
+    dispatch: int = 0
+    handler: str = ""
+    fence: int | None = None
+    owner: int | None = None
+    cancel_requested: bool = False
+    seconds: float = 0.0
+    locked: bool = False
+
+
+class Begins(NamedTuple):
+    """The result of `begin`.
+
+    begun: the attempts that have begun.
+    refused: the runs that did not begin, with their current state.
+    expired: the number of runs that expired, because they did not start in time.
+    deaths: the runs that died, because no worker has had their handler for too long.
+    """
+
+    begun: list[Begun]
+    refused: dict[RunKey, Standing]
+    expired: int = 0
+    deaths: Sequence[Death] = ()
+
+
+NO_RESULT = "null"
+"""The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
+
+EndKind = Literal[
+    "succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed", "pardon"
+]
+
+
+class End(NamedTuple):
+    """The end of an attempt, or an update from it, for the store. `result` and `error` are JSON text.
+
+    succeeded, dead, cancelled: the run has ended.
+    retry: the run starts again after `seconds`. The attempt counts.
+    snooze: the run starts again after `seconds`. The attempt does not count.
+    release: another worker can start the run at once. The attempt does not count.
+    checkpoint: the attempt continues. `result` is for later attempts.
+    progress: the attempt continues. `result` is for people.
+    completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
+        It replaces NO_RESULT. If its own `result` is NO_RESULT, the handler has returned None.
+    pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
+
+    With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
+
+    hold: the error is the fault of a service, not of the run. The handler's limit pauses for this many seconds, or with 0 its breaker
+        decides. The store ignores this.
+    waits: the store waits if another transaction has locked the run. Otherwise it may skip the end, so that it holds up no others.
+    """
+
+    key: RunKey
+    fence: int
+    kind: EndKind
+    reason: str | None = None
+    result: str | None = None
+    error: str | None = None
+    seconds: float = 0.0
+    redispatch: bool = False
+    hold: float | None = None
+    waits: bool = False
+
+
+class Death(NamedTuple):
+    """A run that has just failed for good."""
+
+    key: RunKey
+    reason: str

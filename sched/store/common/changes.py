@@ -1,0 +1,346 @@
+"""Carries out users' changes to stored jobs and queues. Every store uses this, and provides the statements.
+
+An update, pause, resume or trigger locks the job's row, as a claim does, so a change and a claim never overlap. A due tick was
+either claimed before the change, or the change settles it. The job's row keeps a record of its latest changes.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.errors import NotFound, Refused, RotaError
+from rota.sched.base.ids import RunKey, check_name, short
+from rota.sched.handlers.signature import check_args
+from rota.sched.model import edits
+from rota.sched.model.edits import Cancel, Change, Definition, Edited, Held, Pause, Resume, Trigger, Triggered, Update
+from rota.sched.model.planning import TickPlan
+from rota.sched.model.policy import Policy
+from rota.sched.model.request import args_text
+from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.timing.edit import Amended, Place, amend
+from rota.sched.timing.plan import Advance
+from rota.sched.timing.recompute import zone_mark
+from rota.sched.timing.schedule import Once, Schedule
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rota.sched.model.access import Sender
+    from rota.sched.model.edits import Cancelled
+    from rota.sched.model.names import HandlerRow
+    from rota.sched.store.transaction import Steps
+    from rota.sched.timing.schedule import When
+
+CHANGES = 20
+"""The number of changes that a job's record keeps."""
+
+
+class StoredJob(NamedTuple):
+    """A job whose row is locked until the end of the transaction. JSON columns are decoded.
+
+    now: the store's time, read after the row was locked.
+    live: the number of its live runs.
+    """
+
+    now: datetime
+    live: int
+    zone_data: str | None
+    handler: str
+    queue: str
+    tenant: str | None
+    args: Any
+    schedule: dict[str, Any] | None
+    policy: dict[str, Any] | None
+    name: str | None
+    version: int
+    changes: list[dict[str, Any]]
+    created_at: datetime
+    scheduled_for: datetime
+    next_run_at: datetime
+    paused: bool
+    paused_by: str | None
+    runs_left: int | None
+    missed: int | None
+
+
+class Paused(NamedTuple):
+    """Whether a queue or job is paused, by whom, when and why. `by` is None if a scheduler has paused the job."""
+
+    paused: bool
+    by: str | None = None
+    at: str | None = None
+    reason: str | None = None
+
+
+class Changing(Finding, Protocol):
+    """The statements that a store provides for `carry_out`."""
+
+    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        """Cancels a job, or one of its runs.
+
+        Runs that have not begun end at once and get a row in history. Running runs get a stop request if `change.running` is set.
+        Otherwise they continue.
+        """
+
+    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+        """Locks the row of a job that has not ended. Waits for a claim of the job. None if the sender may not change it."""
+
+    def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+        """Changes the row of a locked job, and creates its queue if necessary.
+
+        The job is no longer paused if a scheduler had paused it. If its queue changes, it is due now at the earliest, because
+        claims may have passed its due time in the new queue.
+        """
+
+    def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+        """Applies the plan for ticks that were due before a change. `ready` has the due times of its runs."""
+
+    def add_run(self, job_id: str, at: datetime) -> Steps[None]:
+        """Adds a run whose tick is `at`, the current time. Schedulers dispatch it at once."""
+
+    def note(self, job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
+        """Adds an entry to the job's record of changes, which keeps the latest `kept`."""
+
+    def wake(self, job_id: str, *, at_once: bool) -> Steps[None]:
+        """Wakes a scheduler for a changed job: always, or only if it would sleep past the job's due time."""
+
+    def lock_pause(self, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
+        """Locks a queue or job. Returns the store's time, and whether it is paused. None if it does not exist."""
+
+    def write_pause(self, name: str, state: Paused, *, queue: bool) -> Steps[None]:
+        """Pauses or resumes a queue or job. A resumed job is due now at the earliest."""
+
+    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
+        """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index."""
+
+    def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
+        """Looks up announced handlers by short or full name. None returns all."""
+
+    def no_such_queue(self, name: str) -> Steps[NotFound]:
+        """The error for an unknown queue. It suggests similar names."""
+
+
+def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
+    """Applies a change to the job, run or queue `target`."""
+    if isinstance(change, Pause | Resume) and change.queue:
+        held = yield from _set_pause(store, check_name(target, "queue"), change)
+        if held is None:
+            raise (yield from store.no_such_queue(target))
+        return held
+    name, tick_of_run = edits.split_target(target, change)
+    job_id = yield from find_job(store, name, change.sender)
+    if isinstance(change, Cancel):
+        return (yield from store.cancel(job_id, tick_of_run, change))
+    row = yield from store.lock_job(job_id, change.sender)
+    if row is None:
+        raise NotFound(f"job {job_id} has no future to change: it ran once, ended, or never was; see `rota show`")
+    return (yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change))
+
+
+def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[Held | None]:
+    """Pauses or resumes a queue or job. None if it does not exist. A second pause keeps the name of the first user."""
+    found = yield from store.lock_pause(name, queue=change.queue)
+    if found is None:
+        return None
+    now, old = found
+    if isinstance(change, Pause):
+        state = old if old.paused and old.by else Paused(True, change.by, rfc3339(now), change.reason or None)
+    else:
+        state = Paused(False) if old.paused else old
+    if state is not old:
+        yield from store.write_pause(name, state, queue=change.queue)
+    return Held(name, state.paused, state is not old, state.by, state.at, state.reason)
+
+
+def _definition(row: StoredJob) -> Definition:
+    when: When | None = Once(at=row.scheduled_for)
+    if row.schedule is not None:
+        try:
+            when = Schedule.from_json(row.schedule)
+        except (RotaError, ValueError, TypeError):
+            when = None
+    policy = Policy.from_json(row.policy)
+    return Definition(row.handler, row.queue, row.tenant, args_text(row.args), when, policy)
+
+
+def _place(row: StoredJob) -> Place:
+    edited = [datetime.fromisoformat(change["at"]) for change in row.changes if change["did"] == "changed"]
+    return Place(
+        row.scheduled_for,
+        row.next_run_at,
+        max([row.created_at, *edited]),
+        paused=row.paused and row.paused_by is not None,
+        live=row.live,
+        left=row.runs_left,
+        missed=row.missed,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Change:
+    """A change to a locked job."""
+
+    store: Changing
+    id: str
+    row: StoredJob
+    old: Definition
+    place: Place
+
+    def carry_out(self, change: Change[Any]) -> Steps[Any]:
+        if isinstance(change, Update):
+            return (yield from self._update(change))
+        if isinstance(change, Trigger):
+            return (yield from self._trigger(change))
+        assert isinstance(change, Pause | Resume)
+        return (yield from self._pause(change))
+
+    def _done(self, change: Change[Any], *did: str) -> dict[str, Any] | None:
+        """The record of this change, if it has already been carried out as one of the kinds `did`."""
+        return next((c for c in self.row.changes if c["id"] == change.id and c["did"] in did), None)
+
+    def _record(self, change: Change[Any], did: str, **more: Any) -> Steps[None]:
+        at, reason = rfc3339(self.row.now), change.reason or None
+        entry = {"id": change.id, "did": did, "by": change.by, "reason": reason, "at": at, **more}
+        yield from self.store.note(self.id, entry, CHANGES)
+
+    def _pause(self, change: Pause | Resume) -> Steps[Held]:
+        state = yield from _set_pause(self.store, self.id, change)
+        assert state is not None
+        if state.changed:
+            yield from self._record(change, "paused" if state.paused else "resumed", version=self.row.version)
+            if not state.paused:
+                yield from self.store.wake(self.id, at_once=False)
+        return state
+
+    # Extra runs.
+
+    def _trigger(self, change: Trigger) -> Steps[Triggered]:
+        """Adds a run whose tick is now. Refused if it would overlap a live run and the overlap policy forbids that."""
+        done = self._done(change, "triggered")
+        if done is not None:
+            return Triggered(RunKey(self.id, done["run"]), self.place.paused)
+        self._check_overlap(self.old.when)
+        run = yield from self._run_now()
+        yield from self._record(change, "triggered", version=self.row.version, run=run)
+        yield from self.store.wake(self.id, at_once=True)
+        return Triggered(RunKey(self.id, run), self.place.paused)
+
+    def _run_now(self) -> Steps[str]:
+        yield from self.store.add_run(self.id, self.row.now)
+        return rfc3339(self.row.now)
+
+    def _check_overlap(self, when: When | None) -> None:
+        """Raises Refused for a one-off job, and if the overlap policy forbids a second run next to a live one."""
+        if isinstance(when, Once):
+            remedy = f"`rota update {short(self.id)} --in 0s` starts it now"
+            raise Refused(f"job {self.id} runs once, and only schedules can have extra runs: {remedy}")
+        if self.place.live and isinstance(when, Schedule) and when.overlap != "allow":
+            raise Refused(
+                f"a run of job {self.id} is alive, and overlap={when.overlap} allows no second one: wait for it to end "
+                f"(`rota runs --job {short(self.id)}`), or cancel it"
+            )
+
+    # Updates.
+
+    def _update(self, change: Update) -> Steps[Edited]:
+        """Changes a job's definition, settles the ticks that were due under the old one, and computes the next tick."""
+        done = self._done(change, "changed", "triggered")
+        if done is not None:
+            return self._unchanged(done["version"], run=done.get("run"))
+        old, version = self.old, self.row.version
+        new = edits.revised(self.id, old, change, self.row.now)
+        yield from self._check_update(new, change)
+        if new == old and not change.run_now:
+            return self._unchanged(version, changed=False)
+        if change.version is not None and change.version != version:
+            raise edits.stale(self.id, version, change.version, self.row.changes)
+        if change.run_now:
+            self._check_overlap(new.when)
+        plan = self._amended(new)
+        if plan.settled.fire or plan.settled.skipped:
+            yield from self._settle(plan, new.when)
+        version += new != old
+        yield from self.store.redefine(self.id, self._columns(new, version, plan))
+        run = (yield from self._run_now()) if change.run_now else None
+        before, after = edits.differences(old, new)
+        more = {"from": before, "to": after} | ({"run": run} if run else {})
+        yield from self._record(change, "triggered" if new == old else "changed", version=version, **more)
+        yield from self.store.wake(self.id, at_once=bool(plan.ready or run))
+        settled = plan.settled
+        assert settled.next is not None
+        assert settled.due is not None
+        return Edited(
+            self.id,
+            version,
+            changed=True,
+            next=rfc3339(settled.next),
+            due=rfc3339(settled.due),
+            runs=len(settled.fire),
+            skipped=len(settled.skipped),
+            run=run,
+        )
+
+    def _check_update(self, new: Definition, change: Update) -> Steps[None]:
+        """Rejects arguments that the handler cannot take, and changes to a job that the sender may not submit.
+
+        Does not check arguments if no worker has announced the handler, or if several apps have it.
+        """
+        old = self.old
+        if change.args is not None:
+            row = (yield from self.store.known_handlers([new.handler])).get(new.handler)
+            if row is not None and not row.rivals:
+                check_args(row.schema, change.args, new.handler)
+        if change.sender is not None and (new.args, new.queue) != (old.args, old.queue):
+            job = (change.sender.user, new.handler, new.queue, new.tenant)
+            refusals = yield from self.store.unsubmittable([job])
+            if refusals:
+                raise refusals[0]
+
+    def _amended(self, new: Definition) -> Amended:
+        place, now = self.place, self.row.now
+        if isinstance(new.when, Once):
+            at = new.when.at
+            assert at is not None
+            return Amended(Advance((), (), at, max(at, now) if at != place.cursor else place.due, place.missed))
+        assert new.when is not None
+        old = self.old.when
+        return amend(
+            old if isinstance(old, Schedule) else None, new.when, self.id, replace(place, paused=self.row.paused), now
+        )
+
+    def _settle(self, plan: Amended, new: When | None) -> Steps[None]:
+        """Turns ticks that were due under the old definition into runs and history, as a claim does."""
+        assert isinstance(new, Schedule)  # a one-off job has nothing to settle
+        ticks = TickPlan(self.row.now)
+        ticks.take(self.id, plan.settled, new)
+        if (
+            plan.settled.runs
+            and self.place.live
+            and isinstance(self.old.when, Schedule)
+            and self.old.when.overlap == "cancel_other"
+        ):
+            ticks.replaced.append((self.id, plan.settled.runs[0].at))
+        yield from self.store.settle_ticks(self.id, ticks, dict(zip(plan.settled.fire, plan.ready, strict=True)))
+
+    def _columns(self, new: Definition, version: int, plan: Amended) -> dict[str, Any]:
+        zone_data = self.row.zone_data
+        if isinstance(new.when, Schedule) and plan.settled.next is not None and not plan.kept:
+            zone_data = zone_mark(new.when, plan.settled.next)
+        return {
+            "queue": new.queue,
+            "args": new.args,
+            "schedule": new.when.to_json() if isinstance(new.when, Schedule) else None,
+            "policy": new.policy.to_json() if new.policy else None,
+            "version": version,
+            "request": new.request if self.row.name is not None else None,
+            "scheduled_for": plan.settled.next,
+            "next_run_at": plan.settled.due,
+            "runs_left": plan.left,
+            "zone_data": zone_data,
+        }
+
+    def _unchanged(self, version: int, *, changed: bool = True, run: str | None = None) -> Edited:
+        return Edited(self.id, version, changed, rfc3339(self.place.cursor), rfc3339(self.place.due), run=run)

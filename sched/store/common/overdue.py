@@ -1,0 +1,85 @@
+"""Finds the schedules that are overdue, once a minute. Every store uses this, and provides the statements."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import short
+from rota.sched.model.expect import Expected, expected, overdue_text
+from rota.sched.model.policy import positive
+from rota.sched.model.run import shifted
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.store.transaction import Steps
+
+LISTED = 100
+"""`rota status` lists at most this many overdue schedules: those that have been overdue for longest."""
+OVERLAP = 3600.0
+"""A check also searches this many seconds before the last one, because a success from then may have been committed later."""
+
+
+class Expecting(NamedTuple):
+    """A schedule that has an `expect`, or had one at the last check.
+
+    expect: from its stored policy. None if it has none any more. Someone may have edited the row, and then it can be anything.
+    next_tick: its next tick. "" if the schedule has ended.
+    known: the result of the last check. None if this is the first one.
+    succeeded_at: the latest success since the last check.
+    """
+
+    job_id: str
+    name: str | None
+    expect: Any
+    next_tick: str
+    known: Expected | None
+    succeeded_at: str | None
+
+
+class Watching(Protocol):
+    """The statements that a store provides for `find_overdue`."""
+
+    def lock_expected(self) -> Steps[tuple[str, str]]:
+        """Waits until no other scheduler does this. Returns the store's time, and that of the last round of maintenance."""
+
+    def expecting(self, after: str, now: str) -> Steps[list[Expecting]]:
+        """All schedules that have an `expect`, or had one at the last check. Searches for successes from `after` to `now`."""
+
+    def write_expected(self, found: Mapping[str, Expected | None]) -> Steps[None]:
+        """Stores the new results by job id. Deletes those that are None."""
+
+    def add_overdue_events(self, reasons: Mapping[str, str]) -> Steps[None]:
+        """Adds an event for each schedule that has become overdue, with the reason, by job id."""
+
+
+def find_overdue(store: Watching) -> Steps[list[str]]:
+    """Checks the schedules that have an `expect`. Returns a line for each that has become overdue, or no longer is."""
+    now, last = yield from store.lock_expected()
+    found: dict[str, Expected | None] = {}
+    late: dict[str, str] = {}
+    lines = []
+    for row in (yield from store.expecting(shifted(min(last, now), -OVERLAP), now)):
+        expect = _valid(row.expect)
+        new = expected(row.known, expect, row.succeeded_at, row.next_tick, now) if expect else None
+        if new != row.known:
+            found[row.job_id] = new
+        was, name = row.known and row.known.overdue_at, row.name or short(row.job_id)
+        if new and new.overdue_at and not was:
+            late[row.job_id] = overdue_text(new._asdict())
+            lines.append(f"schedule {name} is overdue: {late[row.job_id]}")
+        elif new and was and not new.overdue_at:
+            lines.append(f"schedule {name} is no longer overdue")
+    if found:
+        yield from store.write_expected(found)
+    if late:
+        yield from store.add_overdue_events(late)
+    return lines
+
+
+def _valid(expect: Any) -> float | None:
+    try:
+        return positive(expect, "expect")
+    except UsageError:
+        return None

@@ -1,0 +1,207 @@
+"""Redrives and discards dead runs in batches, the oldest death first. Every store uses this, and provides the statements.
+
+Each batch reads at most `DeadFilter.portion` rows without locking them. The write that follows locks the selected rows, and
+skips rows that another command has locked. So a redrive of 100,000 runs blocks no other work, and two commands never take the
+same run.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import timedelta
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.ids import RunKey, short
+from rota.sched.handlers.signature import check_args
+from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, DeadFilter, DeadResult, Redrive
+from rota.sched.model.names import find_handler
+from rota.sched.model.states import STATES
+from rota.sched.store.common.find_job import Finding, find_job
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from datetime import datetime
+
+    from rota.sched.model.names import HandlerRow
+    from rota.sched.store.transaction import Steps
+
+    Write = Callable[[Sequence[RunKey]], Steps[dict[RunKey, datetime]]]
+    """Redrives or discards the given runs. Returns those that it has written, each with the time of the write or dispatch."""
+
+
+class DeadRow(NamedTuple):
+    """A dead run.
+
+    matches: whether its reason or errors contain the text of the filter.
+    redrives: how often it was redriven.
+    revived: whether its tick is alive again.
+    """
+
+    job_id: str
+    scheduled_for: str
+    died_at: datetime
+    handler: str
+    matches: bool
+    redrives: int
+    revived: bool
+
+
+class Burying(Finding, Protocol):
+    """The statements that a store provides for redrives and discards."""
+
+    def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
+        """The store's time, and the number of dead runs that the filter selects, without its text for errors."""
+
+    def next_dead(self, which: DeadFilter) -> Steps[Sequence[DeadRow]]:
+        """The next dead runs that the filter selects, by time of death, without its text for errors."""
+
+    def named_dead(self, keys: Sequence[RunKey], which: DeadFilter) -> Steps[Sequence[DeadRow]]:
+        """Those of the named runs that are dead, and that the filter's sender may redrive, by time of death."""
+
+    def place_of(self, key: RunKey) -> Steps[str | None]:
+        """The state of a live run or the outcome of an ended one. None if there is no such run."""
+
+    def has_queue(self, name: str) -> Steps[bool]:
+        """Whether a queue exists."""
+
+    def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
+        """Looks up announced handlers by short or full name. None returns all."""
+
+    def no_such_queue(self, name: str) -> Steps[NotFound]:
+        """The error for an unknown queue. It suggests similar names."""
+
+
+def redrive(store: Burying, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
+    """Redrives one batch of dead runs with `write`."""
+    batch, written = yield from _take(store, which, write, how.args)
+    if batch.rest is not None and written:
+        pause = timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
+        batch.rest = replace(batch.rest, ready_from=max(written.values()) + pause)
+    return batch
+
+
+def discard(store: Burying, which: DeadFilter, write: Write) -> Steps[DeadResult]:
+    """Discards one batch of dead runs with `write`, even if their tick is alive again."""
+    batch, _ = yield from _take(store, which, write, alive=True)
+    return batch
+
+
+def _take(
+    store: Burying,
+    which: DeadFilter,
+    write: Write,
+    args: str | None = None,
+    *,
+    alive: bool = False,
+) -> Steps[tuple[DeadResult, dict[RunKey, datetime]]]:
+    """Reads a batch, selects runs from it, and writes them."""
+    batch = DeadResult()
+    keys = yield from _resolved(store, which, batch)
+    rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
+    misfits = yield from _misfits(store, {row.handler for row in rows}, args)
+    _choose(rows, which, batch, misfits, alive=alive)
+    written = (yield from write(batch.runs)) if batch.runs else {}
+    batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], ELSEWHERE)
+    batch.runs = [key for key in batch.runs if key in written]
+    for key in keys:
+        if key not in written and key not in batch.left:
+            batch.left[key] = _where(key, (yield from store.place_of(key)))
+    if batch.rest is not None:
+        batch.rest = replace(batch.rest, limit=which.limit - len(written))
+    return batch, written
+
+
+def _choose(
+    rows: Sequence[DeadRow], which: DeadFilter, batch: DeadResult, misfits: dict[str, str], *, alive: bool
+) -> None:
+    """Sorts a batch into `runs`, and `left` with the reasons. `alive` also takes runs whose tick is alive again."""
+    for row in rows:
+        key = RunKey(row.job_id, row.scheduled_for)
+        if not row.matches:
+            continue
+        if which.max_redrives is not None and row.redrives >= which.max_redrives:
+            batch.left[key] = SPARED
+        elif row.handler in misfits:
+            batch.left[key] = misfits[row.handler]
+            batch.misfits.add(misfits[row.handler])
+        elif row.revived and not alive:
+            batch.left[key] = ALIVE
+        elif len(batch) < which.limit:
+            batch.runs.append(key)
+        elif which.keys:
+            batch.left[key] = "over the limit: raise it to take this run, too"
+        else:
+            batch.more, batch.rest = True, None
+
+
+def _resolved(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[list[RunKey]]:
+    """The named runs of this batch with full job ids, without duplicates. Names that match no job go to `left`."""
+    keys, rest = which.keys[: which.portion], which.keys[which.portion :]
+    batch.rest = replace(which, keys=rest) if rest else None
+    found = []
+    for key in keys:
+        try:
+            found.append(RunKey((yield from find_job(store, key.job_id, which.sender)), key.scheduled_for))
+        except Refused as error:
+            batch.left[key] = str(error)
+    return list(dict.fromkeys(found))
+
+
+def _next(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[Sequence[DeadRow]]:
+    """The next rows. Skips runs that died after the first batch was read. Otherwise the work might never end."""
+    if which.after is None:
+        now, batch.total = yield from store.count_dead(which)
+        yield from _check_names(store, which, known=batch.total > 0)
+        which = replace(which, until=min(which.until or now, now))
+    rows = yield from store.next_dead(which)
+    batch.read = len(rows)
+    if len(rows) == which.portion:
+        last = rows[-1]
+        batch.rest = replace(which, after=(last.died_at, RunKey(last.job_id, last.scheduled_for)))
+    return rows
+
+
+def _check_names(store: Burying, which: DeadFilter, *, known: bool) -> Steps[None]:
+    """Raises NotFound for an unknown queue or handler, unless there are dead runs of it (`known`).
+
+    Raises Refused if several apps have the handler and the filter names no queue.
+    """
+    if which.queue is not None and not known and not (yield from store.has_queue(which.queue)):
+        raise (yield from store.no_such_queue(which.queue))
+    if which.handler is not None:
+        try:
+            find_handler(which.handler, (yield from store.known_handlers(None)))
+        except NotFound:
+            if not known:
+                raise
+        except Refused:
+            if which.queue is None:
+                raise
+
+
+def _misfits(store: Burying, names: set[str], args: str | None) -> Steps[dict[str, str]]:
+    """The handlers that cannot take the new arguments (JSON text), with the reason.
+
+    Does not check a handler if no worker has announced it, or if several apps have it.
+    """
+    misfits: dict[str, str] = {}
+    if args is None:
+        return misfits
+    for name, row in (yield from store.known_handlers(sorted(names))).items():
+        try:
+            if not row.rivals:
+                check_args(row.schema, json.loads(args), name)
+        except UsageError as error:
+            misfits[name] = str(error)
+    return misfits
+
+
+def _where(key: RunKey, place: str | None) -> str:
+    """The reason why a run is not dead."""
+    if place is None:
+        return "there is no such run, or its history was dropped: `rota dead` lists dead runs"
+    if place in STATES:
+        return f"it is not dead but {place}: `rota show {short(key.job_id)}@{key.scheduled_for}` follows it"
+    return f"it is not dead, it has ended as {place}: to run it again, submit a new job"

@@ -1,0 +1,423 @@
+"""Users' changes to stored jobs: update, pause, resume and trigger."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from rota.sched.base.errors import Conflict, NotFound, Refused, UsageError
+from rota.sched.base.ids import RunKey, new_job_id
+from rota.sched.model.attempts import End
+from rota.sched.model.edits import Definition, Pause, Resume, Trigger, Update
+from rota.sched.model.job import JobRef
+from rota.sched.model.policy import policy
+from rota.sched.timing.schedule import Once, Schedule, at, cron, every
+from rota.sched.timing.ticks import jitter_of
+
+if TYPE_CHECKING:
+    from rota.sched.model.edits import Edited, Triggered
+    from rota.sched.model.job import NewJob
+    from rota.sched.store.conformance.testbed import House
+    from rota.sched.timing.schedule import When
+
+ME = "me@here"
+
+
+def _stored(house: House, when: When, **fields: Any) -> NewJob:
+    job = house.job(when=when, **fields)
+    house.submit(job)
+    return job
+
+
+def _update(house: House, job: NewJob, when: When | None = None, **words: Any) -> Edited:
+    own = {name: words.pop(name) for name in ("args", "version", "reason", "run_now") if name in words}
+    return house.change(job.id, Update(ME, when=when, parts=words, **own))
+
+
+def _trigger(house: House, job: NewJob) -> Triggered:
+    return house.change(job.id, Trigger(ME))
+
+
+def _end_all(house: House, *dispatches: Any) -> None:
+    begun = house.begin(house.join("worker"), *dispatches)
+    assert len(begun) == len(dispatches)
+    house.run(house.store.settle([End(b.key, b.fence, "succeeded") for b in begun]))
+
+
+def _at(text: str) -> datetime:
+    return datetime.fromisoformat(text)
+
+
+def test_a_changed_schedule_has_its_first_tick_after_now(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, every("7d"), name="weekly")
+    house.bed.pass_time(6 * 86_400)
+    done = _update(house, job, every("60s"), reason="more often")
+    now = house.now()
+    assert (done.changed, done.version, done.runs, done.skipped) == (True, 2, 0, 0)
+    assert now < _at(done.next) <= now + timedelta(seconds=60)
+    assert house.claim(scheduler) == []
+    house.bed.pass_time(60)
+    assert len(house.claim(scheduler)) == 1
+    assert house.outcomes(job.id) == []
+    (change,) = house.future(job.id)["changes"]
+    assert [change[name] for name in ("did", "by", "reason", "version")] == ["changed", ME, "more often", 2]
+    assert (change["from"], change["to"]) == ({"every": 604_800.0}, {"every": 60.0})
+
+
+def test_an_update_keeps_all_other_fields(house: House) -> None:
+    job = _stored(house, cron("0 2 * * *", tz="Europe/Paris", jitter=30, misfire="skip"), policy=policy(timeout=5))
+    _update(house, job, tz="Europe/Rome", misfire=None, expires=60, args={"n": 2})
+    row = house.future(job.id)
+    assert row["schedule"] == {"cron": "0 2 * * *", "tz": "Europe/Rome", "jitter": 30.0}
+    assert (row["policy"], row["args"]) == ({"timeout": 5.0, "expires": 60.0}, {"n": 2})
+    _update(house, job, retry={"attempts": 3, "base": 1})
+    _update(house, job, retry={"attempts": 4})
+    assert house.future(job.id)["policy"]["retry"] == {"attempts": 4, "base": 1.0}
+    _update(house, job, retry={"base": None})
+    assert house.future(job.id)["policy"]["retry"] == {"attempts": 4}
+    _update(house, job, retry={"attempts": None})
+    assert "retry" not in house.future(job.id)["policy"]
+    _update(house, job, retry={"attempts": 2})
+    _update(house, job, retry=None)
+    _update(house, job, every=90)
+    assert house.future(job.id)["schedule"] == {"every": 90.0, "jitter": 30.0}
+    _update(house, job, cron="@daily", timeout=None)
+    row = house.future(job.id)
+    assert (row["schedule"], row["policy"]) == ({"cron": "@daily", "jitter": 30.0}, {"expires": 60.0})
+
+
+def test_an_update_of_an_old_version_is_refused_with_the_changes_since(house: House) -> None:
+    job = _stored(house, every(60))
+    assert _update(house, job, every=90, version=1, reason="calmer").version == 2
+    with pytest.raises(Conflict, match=r"at version 2, not 1 \(changed by me@here at .*: every\)"):
+        _update(house, job, every=30, version=1)
+    assert house.future(job.id)["schedule"] == {"every": 90.0}
+    assert _update(house, job, every=30, version=2).version == 3
+
+
+def test_a_repeated_update_takes_effect_once(house: House) -> None:
+    job = _stored(house, every(3600))
+    update = Update(ME, parts={"every": 60}, version=1, run_now=True)
+    first, again = (house.change(job.id, update) for _ in range(2))
+    assert (first.version, first.run) == (again.version, again.run)
+    assert len(house.shown(job.id).runs) == 1
+    assert _update(house, job, every=60, version=1).changed is False  # there is nothing to change
+    assert house.future(job.id)["version"] == 2
+    assert len(house.future(job.id)["changes"]) == 1
+
+
+def test_the_latest_changes_are_kept(house: House) -> None:
+    job = _stored(house, every(60))
+    for n in range(25):
+        _update(house, job, every=100 + n)
+    row = house.future(job.id)
+    assert (row["version"], len(row["changes"]), row["changes"][-1]["version"]) == (26, 20, 26)
+
+
+def test_a_due_tick_runs_once_by_the_old_definition(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, every(60))
+    house.bed.pass_time(60.5)
+    before = house.future(job.id)["scheduled_for"]
+    done = _update(house, job, every=3600, args={"n": 2})
+    assert (done.runs, done.skipped) == (1, 0)
+    (dispatch,) = house.claim(scheduler)
+    assert (dispatch.scheduled_for, house.args_of(dispatch)) == (before, {"n": 1})
+    _end_all(house, dispatch)
+    assert house.claim(scheduler) == []
+    house.bed.pass_time(3600)
+    (dispatch,) = house.claim(scheduler)
+    assert house.args_of(dispatch) == {"n": 2}
+
+
+def test_ticks_missed_before_a_change_follow_the_old_misfire_policy(house: House) -> None:
+    scheduler = house.join()
+    for misfire, runs in (("run_latest", 1), ("run_all", 20), ("skip", 0)):
+        job = _stored(house, every(600, misfire=misfire, catchup_limit=20, grace=1))
+        house.bed.pass_time(36_300)
+        assert _update(house, job, every=300).runs == runs
+        assert len(house.claim(scheduler)) == runs
+        assert house.outcomes(job.id) == ["skipped"]
+        assert _at(house.future(job.id)["scheduled_for"]) > house.now()
+        house.cancel(job.id)
+
+
+def _with_jitter(now: datetime, every_seconds: float, jitter: float) -> tuple[str, Schedule]:
+    """A job and its schedule. If the job is submitted now, its next tick is due in the middle of its jitter."""
+    schedule = every(every_seconds, jitter=jitter, start="2020-01-01T00:00:00Z")
+    assert schedule.start is not None
+    tick = schedule.start + ((now - schedule.start) // timedelta(seconds=every_seconds) + 1) * timedelta(
+        seconds=every_seconds
+    )
+    while True:
+        job_id = new_job_id()
+        if 0.4 * jitter < jitter_of(schedule, job_id, tick, None).total_seconds() < 0.6 * jitter:
+            return job_id, schedule
+
+
+def test_a_tick_that_waits_for_its_jitter_keeps_its_due_time(house: House) -> None:
+    scheduler = house.join()
+    for kind in ({"every": 60.0, "jitter": None, "start": None}, {"cron": "0 0 1 1 *", "jitter": None, "start": None}):
+        job_id, schedule = _with_jitter(house.now(), 1e6, 50_000)
+        job = _stored(house, schedule, id=job_id)
+        row = house.future(job.id)
+        tick, due = _at(row["scheduled_for"]), _at(row["next_run_at"])
+        assert due - tick > timedelta(seconds=1000)
+        ahead = (tick - house.now()).total_seconds()
+        house.bed.pass_time(ahead + 600)
+        assert _update(house, job, **kind).runs == 1
+        assert house.claim(scheduler) == []
+        assert house.claim(scheduler) == []
+        (run,) = house.shown(job.id).runs
+        assert abs(_at(run["ready_at"]) - _at(run["scheduled_for"]) - (due - tick)).total_seconds() < 0.001
+        house.change(job.id, Pause(ME))
+        house.bed.pass_time((due - tick).total_seconds())
+        assert [d.scheduled_for for d in house.claim(scheduler)] == [run["scheduled_for"]]
+        house.cancel(job.id)
+
+
+def test_of_all_policies_only_jitter_moves_the_due_time(house: House) -> None:
+    job = _stored(house, every(3600, jitter=600))
+    before = house.future(job.id)
+    _update(house, job, misfire="run_all", catchup_limit=3, grace="5m", overlap="skip")
+    after = house.future(job.id)
+    assert [after[n] for n in ("scheduled_for", "next_run_at")] == [before[n] for n in ("scheduled_for", "next_run_at")]
+    _update(house, job, jitter=None)
+    after = house.future(job.id)
+    assert after["scheduled_for"] == before["scheduled_for"] == after["next_run_at"]
+
+
+def test_a_change_to_a_schedule_without_ticks_is_refused(house: House) -> None:
+    job = _stored(house, every(3600))
+    before = house.future(job.id)
+    with pytest.raises(UsageError, match="never fires"):
+        _update(house, job, end="2020-01-01T00:00:00Z")
+    with pytest.raises(UsageError, match="has a schedule"):
+        _update(house, job, Once(after=5))
+    assert house.future(job.id) == before
+
+
+def test_a_changed_job_is_a_duplicate_only_of_its_new_definition(house: House) -> None:
+    first, same, other = (
+        house.job(when=every(when), name="n", request=request) for when, request in ((60, "a"), (60, "a"), (90, "b"))
+    )
+    house.submit(first)
+    request = Definition("send", "mail", None, '{"n":1}', every(90), policy()).request
+    _update(house, first, every=90)
+    (answer,) = house.submit(house.job(when=every(90), name="n", request=request))
+    assert answer == JobRef(first.id, duplicate=True)
+    for each in (same, other):
+        (answer,) = house.submit(each)
+        assert "name 'n' belongs to job" in str(answer)
+    assert house.submit(first, repeated=True) == [JobRef(first.id, duplicate=True)]
+
+
+def test_run_now_adds_exactly_one_run(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, every(3600))
+    assert _update(house, job, every=60, args={"n": 3}, run_now=True).run
+    (dispatch,) = house.claim(scheduler)
+    assert house.args_of(dispatch) == {"n": 3}
+    assert house.claim(scheduler) == []
+
+
+def test_a_one_off_job_can_get_a_new_time_and_new_arguments(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, Once(after=3600))
+    moved = _update(house, job, at(datetime(2020, 1, 1, tzinfo=UTC)), args={"n": 5})
+    assert moved.next == "2020-01-01T00:00:00.000000Z"
+    (dispatch,) = house.claim(scheduler)
+    assert (dispatch.scheduled_for, house.args_of(dispatch)) == (moved.next, {"n": 5})
+    with pytest.raises(NotFound, match="no future"):
+        _update(house, job, Once(after=5))
+    with pytest.raises(UsageError, match="runs once"):
+        _update(house, _stored(house, Once(after=60)), misfire="skip")
+
+
+def test_later_ticks_go_to_the_new_queue(house: House) -> None:
+    """Even if they wait for a run in the old queue."""
+    scheduler, house.queues = house.join(), ["mail", "slow"]
+    job = _stored(house, every(60, overlap="wait"), name="n")
+    house.bed.pass_time(60.5)
+    (alive,) = house.claim(scheduler)
+    for changed in (True, False):
+        house.bed.pass_time(60.5)
+        assert house.claim(scheduler) == []
+        assert _update(house, job, queue="slow").changed == changed
+        assert house.claim(scheduler) == []
+    _end_all(house, alive)
+    (alive,) = house.claim(scheduler)
+    assert alive.queue == "slow"
+    assert (house.future(job.id)["queue"], house.future(job.id)["changes"][-1]["to"]) == ("slow", {"queue": "slow"})
+    request = Definition("send", "slow", None, '{"n":1}', every(60, overlap="wait"), policy()).request
+    assert house.submit(house.job(name="n", when=every(60), request=request)) == [JobRef(job.id, duplicate=True)]
+
+
+def test_a_due_tick_stays_in_the_old_queue(house: House) -> None:
+    scheduler, house.queues = house.join(), ["mail", "slow"]
+    job = _stored(house, every(60))
+    house.bed.pass_time(60.5)
+    assert _update(house, job, every=3600, queue="slow").runs == 1
+    assert [dispatch.queue for dispatch in house.claim(scheduler)] == ["mail"]
+
+
+def test_a_job_that_leaves_a_paused_queue_is_due_now(house: House) -> None:
+    """Claims have already passed its original due time in the other queue."""
+    job = _stored(house, Once(after=60))
+    house.change("mail", Pause(ME, queue=True))
+    house.bed.pass_time(3600)
+    before = house.now()
+    _update(house, job, queue="slow")
+    assert _at(house.future(job.id)["next_run_at"]) >= before
+    assert "slow" in house.open_queues()
+
+
+@pytest.mark.parametrize("queue", [None, 5, "a b", ""])
+def test_an_invalid_queue_name_is_refused(house: House, queue: Any) -> None:
+    with pytest.raises(UsageError, match="queue"):
+        _update(house, _stored(house, every(60)), queue=queue)
+
+
+# Pause and resume.
+
+
+def test_a_paused_job_is_not_claimed_and_records_who_paused_it(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, every(60))
+    held = house.change(job.id, Pause(ME, "too many"))
+    assert (held.changed, held.paused, held.by, held.reason) == (True, True, ME, "too many")
+    again = house.change(job.id, Pause("you@there"))
+    assert (again.changed, again.by, again.at) == (False, ME, held.at)
+    house.bed.pass_time(3600)
+    assert house.claim(scheduler) == []
+    assert house.shown(job.id).state == "paused"
+    resumed = house.change(job.id, Resume("you@there", "fewer now"))
+    assert (resumed.changed, resumed.paused, resumed.by) == (True, False, None)
+    assert house.change(job.id, Resume(ME)).changed is False
+    assert [(c["did"], c["by"], c["reason"]) for c in house.future(job.id)["changes"]] == [
+        ("paused", ME, "too many"),
+        ("resumed", "you@there", "fewer now"),
+    ]
+
+
+def test_ticks_missed_during_a_pause_follow_the_misfire_policy(house: House) -> None:
+    scheduler = house.join()
+    for misfire, runs in (("run_latest", 1), ("run_earliest", 1), ("run_all", 30), ("skip", 0)):
+        job = _stored(house, every(60, misfire=misfire, catchup_limit=30, grace=1))
+        house.change(job.id, Pause(ME))
+        house.bed.pass_time(3630)
+        house.change(job.id, Resume(ME))
+        assert len(house.claim(scheduler)) == runs
+        assert "skipped" in house.outcomes(job.id)
+        house.cancel(job.id)
+
+
+def test_a_paused_one_off_job_runs_after_the_pause(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, Once(after=60), policy=policy(expires=30))
+    due = house.future(job.id)["next_run_at"]
+    house.change(job.id, Pause(ME))
+    house.change(job.id, Resume(ME))
+    assert house.future(job.id)["next_run_at"] == due
+    house.change(job.id, Pause(ME))
+    house.bed.pass_time(86_400)
+    assert house.claim(scheduler) == []
+    house.change(job.id, Resume(ME))
+    _end_all(house, *house.claim(scheduler))
+    assert house.outcomes(job.id) == ["succeeded"]
+
+
+def test_changing_a_paused_schedule_skips_the_ticks_of_the_pause(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, every(60, misfire="run_all"))
+    house.change(job.id, Pause(ME))
+    house.bed.pass_time(3600)
+    assert _update(house, job, every=3600).runs == 0
+    (past,) = house.shown(job.id).history
+    assert past["outcome"] == "skipped"
+    assert "60 ticks" in past["reason"]
+    assert "paused when its schedule changed" in past["reason"]
+    assert house.claim(scheduler) == []
+    house.change(job.id, Resume(ME))
+    assert house.claim(scheduler) == []
+
+
+def test_a_resumed_job_is_due_now_at_the_earliest(house: House) -> None:
+    """A due time in the past would be below the watermarks of claims, and only a deeper poll would find the job."""
+    job = _stored(house, Once(after=60))
+    house.change(job.id, Pause(ME))
+    house.bed.pass_time(3600)
+    before = house.now()
+    house.change(job.id, Resume(ME))
+    assert _at(house.future(job.id)["next_run_at"]) >= before
+
+
+def test_a_paused_queue_is_not_claimed_and_the_status_shows_who_paused_it(house: House) -> None:
+    other = house.job()
+    house.submit(house.job(queue="slow"), other)
+    held = house.change("slow", Pause(ME, "the other side is down", queue=True))
+    assert (held.changed, held.by) == (True, ME)
+    assert house.change("slow", Pause("you@there", queue=True)).by == ME
+    assert house.open_queues() == ["mail"]
+    house.bed.pass_time(3600)
+    status = house.run(house.store.status())
+    assert "stalled" in status.degraded  # because of the other job
+    house.cancel(other.id)
+    assert "stalled" not in house.run(house.store.status()).degraded
+    row = next(q for q in house.run(house.store.status()).queues if q["name"] == "slow")
+    assert (row["paused"], row["paused_by"], row["paused_reason"]) == (True, ME, "the other side is down")
+    assert house.change("slow", Resume(ME, queue=True)).changed
+    assert house.change("slow", Resume(ME, queue=True)).changed is False
+    assert house.open_queues() == ["mail", "slow"]
+    with pytest.raises(NotFound, match="queue 'none' is unknown"):
+        house.change("none", Pause(ME, queue=True))
+
+
+# Trigger.
+
+
+def test_a_trigger_adds_one_run_and_keeps_the_next_tick(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, every(3600))
+    before, trigger = house.future(job.id)["scheduled_for"], Trigger(ME, "requested by phone")
+    done, again = house.change(job.id, trigger), house.change(job.id, trigger)
+    assert done == again
+    (dispatch,) = house.claim(scheduler)
+    assert RunKey(dispatch.job_id, dispatch.scheduled_for) == done.key
+    _end_all(house, dispatch)
+    row = house.future(job.id)
+    assert row["scheduled_for"] == before
+    assert [(c["did"], c["run"]) for c in row["changes"]] == [("triggered", done.key.scheduled_for)]
+
+
+def test_a_trigger_respects_the_overlap_policy(house: House) -> None:
+    scheduler = house.join()
+    alone, free = _stored(house, every(3600, overlap="skip")), _stored(house, every(3600))
+    for job in (alone, free):
+        _trigger(house, job)
+    with pytest.raises(Refused, match="overlap=skip allows no second one"):
+        _trigger(house, alone)
+    with pytest.raises(Refused, match="is alive"):
+        _update(house, alone, every=60, run_now=True)
+    assert house.future(alone.id)["schedule"]["every"] == 3600
+    _trigger(house, free)
+    assert len(house.claim(scheduler)) == 3
+    house.bed.pass_time(3600)
+    assert [d.job_id for d in house.claim(scheduler)] == [free.id]
+    assert house.outcomes(alone.id) == ["skipped"]  # the triggered run counts for the overlap policy, too
+
+
+def test_paused_schedules_can_be_triggered_but_one_off_jobs_cannot(house: House) -> None:
+    scheduler = house.join()
+    job = _stored(house, every(3600))
+    house.change(job.id, Pause(ME))
+    assert _trigger(house, job).paused
+    assert len(house.claim(scheduler)) == 1
+    once = _stored(house, Once(after=60))
+    with pytest.raises(Refused, match="runs once"):
+        _trigger(house, once)
+    with pytest.raises(Refused, match="runs once"):
+        _update(house, once, args={"n": 2}, run_now=True)
+    assert house.future(once.id)["args"] == {"n": 1}

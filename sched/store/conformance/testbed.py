@@ -1,0 +1,213 @@
+"""The store under test, with shorthands for the requests of clients, schedulers and workers."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from rota.sched.base.errors import NotFound
+from rota.sched.base.ids import PARTITIONS, RunKey, new_job_id
+from rota.sched.model.attempts import End
+from rota.sched.model.edits import Cancel
+from rota.sched.model.job import NewJob
+from rota.sched.store.optional import Events
+from rota.sched.store.values import NewMember
+from rota.sched.store.views import Filter, JobView
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from rota.sched.base.errors import Refused
+    from rota.sched.model.attempts import Begins, Begun, Dispatch, Standing
+    from rota.sched.model.edits import Cancelled, Change
+    from rota.sched.model.job import JobRef
+    from rota.sched.model.states import MemberKind
+    from rota.sched.store.protocol import Store, SyncLink
+    from rota.sched.store.transaction import Transaction
+    from rota.sched.store.values import Swept
+    from rota.sched.store.views import Row, RowKind
+
+__all__ = ["House", "Testbed"]
+
+T = TypeVar("T")
+
+START = datetime.min.replace(tzinfo=UTC)
+LEASE = 15.0
+"""A sweep declares a member dead after this many seconds without a heartbeat."""
+PARTS = list(range(PARTITIONS))
+
+
+class Testbed(Protocol):
+    """An empty, migrated store, with control over its time."""
+
+    __test__: bool = False  # pytest: not a test
+
+    @property
+    def store(self) -> Store:
+        """The store under test."""
+
+    def pass_time(self, seconds: float) -> None:
+        """Makes everything stored older by `seconds`: jobs, runs, keys and duties. Heartbeats stay recent.
+
+        A run keeps its `scheduled_for`, which identifies it.
+        """
+
+    def wake(self) -> None:
+        """Makes schedulers poll again, as after a notification about a job that was due long ago."""
+
+    def silence(self, member: int) -> None:
+        """Moves the member's last heartbeat back by an hour."""
+
+
+@dataclass
+class House:
+    """A store with members and queues."""
+
+    bed: Testbed
+    queues: list[str] = field(default_factory=lambda: ["mail"])
+
+    def __post_init__(self) -> None:
+        self.store = self.bed.store
+        self.link: SyncLink = self.store.link("conformance")
+        self.sweep()  # the first sweep after a pause declares no member dead
+
+    def close(self) -> None:
+        self.link.close()
+
+    def run(self, txn: Transaction[T]) -> T:
+        return self.link.run(txn)
+
+    def join(self, kind: MemberKind = "scheduler") -> int:
+        return self.run(self.store.join(NewMember(kind, "host", 1, "0")))
+
+    def job(self, **fields: Any) -> NewJob:
+        defaults = {
+            "id": new_job_id(),
+            "queue": "mail",
+            "handler": "send",
+            "args": '{"n":1}',
+            "when": Once(),
+            "request": "r",
+        }
+        return NewJob(**{**defaults, **fields})
+
+    def submit(self, *jobs: NewJob, repeated: bool = False) -> list[JobRef | Refused]:
+        return self.run(self.store.submit(list(jobs) or [self.job()], repeated=repeated))
+
+    def change(self, target: str, change: Change[T]) -> T:
+        return self.run(self.store.change(target, change))
+
+    def cancel(self, job_id: str, tick: str | None = None, *, running: bool = False) -> Cancelled:
+        return self.change(f"{job_id}@{tick}" if tick else job_id, Cancel("me@here", "over", running=running))
+
+    def claim(self, member: int, limit: int = 500, closed: Collection[str] = ()) -> list[Dispatch]:
+        """Claims everything that is due or ready now, including schedules, like a scheduler that was just notified."""
+        self.bed.wake()
+        found: list[Dispatch] = []
+        while len(found) < limit:
+            claimed = self.run(self.store.claim(member, closed, limit - len(found)))
+            found += claimed.dispatches
+            if claimed.firing and len(found) < limit:
+                fired = self.run(self.store.fire(member, limit - len(found)))
+                found += fired.dispatches
+                if fired.dispatches or fired.skipped or fired.broken or fired.cancelled:
+                    continue
+            if not claimed.dispatches and claimed.wait:
+                break
+        return sorted(found)
+
+    def open_queues(self) -> list[str]:
+        """The queues that are not paused."""
+        return sorted(self.run(self.store.claim(self.join(), (), 0)).queues or ())
+
+    def begin(self, worker: int, *dispatches: Dispatch) -> list[Begun]:
+        return self.begins(worker, *dispatches).begun
+
+    def begins(self, worker: int, *dispatches: Dispatch, handlers: Sequence[str] | None = None) -> Begins:
+        refs = [(RunKey(d.job_id, d.scheduled_for), d.dispatch) for d in dispatches]
+        return self.run(self.store.begin(worker, refs, handlers))
+
+    def args_of(self, dispatch: Dispatch) -> object:
+        """The stored arguments of a live run."""
+        runs = self.shown(dispatch.job_id).runs
+        return next(run["args"] for run in runs if run["scheduled_for"] == dispatch.scheduled_for)
+
+    def started(self) -> tuple[int, int, Dispatch, Begun]:
+        """Submits a job and begins it. Returns the scheduler, the worker, the dispatch and the begun run."""
+        scheduler, worker = self.join(), self.join("worker")
+        job = self.job()
+        self.submit(job)
+        dispatch = next(each for each in self.claim(scheduler) if each.job_id == job.id)
+        (begun,) = self.begin(worker, dispatch)
+        return scheduler, worker, dispatch, begun
+
+    def sweep(self, *empty: str, after: float = 240.0) -> Swept:
+        """Runs a sweep. `empty` lists queues without messages."""
+        return self.run(self.store.sweep(LEASE, empty, after))
+
+    def recover(self, scheduler: int) -> Swept:
+        """Sends a heartbeat of this scheduler, and runs a sweep."""
+        self.run(self.store.beat(scheduler, {}))
+        return self.sweep()
+
+    @property
+    def has_events(self) -> bool:
+        """Whether the store replaces the default, which has no events."""
+        return type(self.store).events is not Events.events
+
+    def keep_house(self, keep: float = 14 * 86_400.0, *empty: str) -> list[str]:
+        """Runs a round of maintenance. `empty` lists queues that the broker can delete."""
+
+        async def drop(names: Sequence[str]) -> list[str]:
+            return [name for name in names if name in empty]
+
+        async def keep_house() -> list[str]:
+            link = self.store.async_link("housekeeping")
+            try:
+                return await self.store.keep_house(link, keep, drop)
+            finally:
+                await link.close()
+
+        return asyncio.run(keep_house())
+
+    def lose(self, scheduler: int, *members: int) -> Swept:
+        """Silences the members until a sweep declares them dead."""
+        for member in members:
+            self.bed.silence(member)
+        return self.recover(scheduler)
+
+    def standing(self, key: RunKey) -> Standing:
+        """The current state of a run. No attempt has fence 0, so the store refuses this end and returns the state."""
+        return self.run(self.store.settle([End(key, 0, "release")]))[key]
+
+    def shown(self, job_id: str) -> JobView:
+        """Everything about a job. Empty for an unknown job."""
+        try:
+            return self.run(self.store.show(job_id))
+        except NotFound:
+            return JobView(job_id, None)
+
+    def find(self, kind: RowKind, **which: Any) -> list[Row]:
+        """The rows of a list."""
+        return self.run(self.store.find(kind, Filter(**which))).rows
+
+    def now(self) -> datetime:
+        """The store's time."""
+        return datetime.fromisoformat(self.run(self.store.status()).now)
+
+    def future(self, job_id: str) -> Row:
+        """The row of a job that has not ended."""
+        job = self.shown(job_id).job
+        assert job is not None
+        return job
+
+    def outcomes(self, job_id: str) -> list[str]:
+        """The outcomes of the job's ended runs, the latest first."""
+        return [row["outcome"] for row in self.shown(job_id).history]
+
+    def stored(self) -> int:
+        """The number of jobs that have not ended."""
+        return len(self.find("job", limit=1000))

@@ -1,0 +1,344 @@
+"""Links: synchronous and asyncio connections that run transactions.
+
+Both kinds share their code as generators (`Work`), which yield the result of each driver call and receive its value. On an
+asyncio connection that result is a coroutine, which the link awaits first.
+
+A link begins a transaction as session.py describes, runs its steps and commits. Some transactions run without a transaction
+block, which saves two round trips. After a deadlock or a serialization failure the link tries again, a limited number of times.
+It also creates a missing day of history. After a lost connection or a timeout the outcome is unknown. The link then raises
+Unreachable, and the caller decides whether to repeat the transaction.
+
+A proxy or a restart may close a connection between two transactions. The link then connects again. The first statement shows
+this, unless it commits on its own and must not run twice. In that case the link tests the connection before it sends the statement.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import selectors
+import time
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import psycopg
+from psycopg import errors
+from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.store.postgres.connections.session import BACKEND, Session
+from rota.sched.store.postgres.history_days import make_days
+from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.transaction import Work, run_awaited, run_now
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from rota.sched.store.transaction import Steps, Transaction
+
+T = TypeVar("T")
+CONNECT_SECONDS = 10
+IDLE_SECONDS = 1.0
+"""A connection that was idle for longer is tested with a round trip, because some proxies drop connections without a word."""
+_TRIES = 6
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+
+
+class _SilenceError(psycopg.InterfaceError):
+    """The server has not answered in time. The asyncio driver would report a TimeoutError as a closed connection."""
+
+
+# A read-only session is connected to a standby, or to a former primary. A new connection finds the current primary.
+_LOST = (psycopg.OperationalError, psycopg.InterfaceError, errors.ReadOnlySqlTransaction, OSError)
+_NOT_WRITTEN = (errors.ReadOnlySqlTransaction, errors.DiskFull)
+_LATE = (TimeoutError, _SilenceError, errors.ConnectionTimeout, errors.QueryCanceled)
+_TEMPORARY = {"08", "25", "40", "53", "55", "57", "58"}
+"""Classes of temporary SQLSTATEs: lost connections, standbys, lack of resources, shutdowns and timeouts."""
+
+
+def connect_options(purpose: str) -> dict[str, Any]:
+    """Options for every connection: limited waits, detection of dead peers, and a name in pg_stat_activity."""
+    return {
+        "autocommit": True,
+        "application_name": f"rota {purpose}",
+        "client_encoding": "UTF8",
+        "connect_timeout": CONNECT_SECONDS,
+        "keepalives_idle": 10,
+        "keepalives_interval": 5,
+        "keepalives_count": 3,
+        "tcp_user_timeout": 30_000,
+    }
+
+
+def translate(error: Exception, *, sent: bool = False) -> RotaError:
+    """Converts a driver's error to one of Rota's, with a remedy. `sent`: the request was sent and may have been carried out."""
+    if isinstance(error, (errors.UndefinedTable, errors.InvalidSchemaName, errors.UndefinedColumn)):
+        return NotMigrated(
+            f"the store has no schema for this version of Rota ({_first_line(error)}): run `rota migrate`"
+        )
+    if isinstance(error, (errors.InvalidPassword, errors.InvalidAuthorizationSpecification, errors.InvalidCatalogName)):
+        return Unreachable(f"the store rejected the connection: {_first_line(error)}; check ROTA_STORE")
+    if isinstance(error, errors.InsufficientPrivilege):
+        return Unreachable(f"the store's user may not do this: {_first_line(error)}")
+    if isinstance(error, psycopg.DataError):
+        return UsageError(f"the store rejected a value: {_first_line(error)}")
+    if not is_temporary(error):
+        return StoreFault(f"the store rejected a statement: {type(error).__name__}: {_first_line(error)}; see its log")
+    unreachable = Unreachable(_outage(error))
+    unreachable.late = isinstance(error, _LATE)
+    unreachable.unknown = sent and not isinstance(error, _NOT_WRITTEN)
+    return unreachable
+
+
+def is_temporary(error: Exception) -> bool:
+    """Whether an error comes from the state of the connection, the transaction or the server, and not from the statement."""
+    state = getattr(error, "sqlstate", None)
+    return not isinstance(error, psycopg.DataError) and (state is None or state[:2] in _TEMPORARY)
+
+
+def _outage(error: Exception) -> str:
+    line = _first_line(error)
+    if isinstance(error, errors.ReadOnlySqlTransaction):
+        hint = "does ROTA_STORE point to a standby, or is default_transaction_read_only set for its user or database?"
+        return f"the store is read-only: {line}; {hint}"
+    if isinstance(error, errors.DiskFull):
+        return f"the store cannot write: {line}; free some disk space"
+    if isinstance(error, (TimeoutError, _SilenceError)):
+        return "the store does not answer: is its host overloaded, or does a commit wait for a standby?"
+    return f"the store cannot be reached: {line}; is Postgres running, and is ROTA_STORE right?"
+
+
+def _first_line(error: Exception) -> str:
+    return (str(error).strip() or type(error).__name__).splitlines()[0]
+
+
+def _can_retry(error: Exception) -> bool:
+    """Whether to try a transaction again at once."""
+    return isinstance(error, (errors.DeadlockDetected, errors.SerializationFailure))
+
+
+def _day_is_missing(error: Exception) -> bool:
+    """Whether history has no table for a row's day. Does not use the error's text, which depends on the server's language."""
+    if not isinstance(error, errors.CheckViolation):
+        return False
+    return error.diag.table_name == "history" and error.diag.constraint_name is None
+
+
+def _missing_days() -> Steps[None]:
+    yield from make_days(-1, 2)
+
+
+class _Waiting:
+    """A connection that raises an error if it still waits for the server at `deadline` (monotonic time).
+
+    It does not cancel the statement. A frozen server would not respond to that, and a commit that waits for a standby would
+    then succeed without the standby.
+    """
+
+    deadline = math.inf
+
+    def bounded(self, gen: Generator[Any, Any, T]) -> Generator[Any, Any, T]:
+        """Wraps the driver's generator, which receives a false value several times a second while no data arrives."""
+        ready = None
+        try:
+            while True:
+                ready = yield gen.send(ready)
+                if not ready and time.monotonic() > self.deadline:
+                    raise _SilenceError
+        except StopIteration as done:
+            value: T = done.value
+            return value
+
+
+class _Connection(_Waiting, psycopg.Connection[Any]):
+    def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
+        return super().wait(self.bounded(gen), *args, **options)
+
+
+class _AsyncConnection(_Waiting, psycopg.AsyncConnection[Any]):
+    async def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
+        return await super().wait(self.bounded(gen), *args, **options)
+
+
+class _Link:
+    """The shared code of both links. The connection opens when needed, and closes if its state is in doubt."""
+
+    _connection: Any = None
+    _session: Session
+    _used_at = 0.0
+
+    def __init__(self, url: str, purpose: str, seconds: float, kind: type[_Connection | _AsyncConnection]) -> None:
+        self._url = url
+        self._purpose = purpose
+        self._seconds = seconds
+        self._kind = kind
+
+    @property
+    def pooled(self) -> bool:
+        """Whether the connection in use goes through a pooler."""
+        return self._kept and self._session.pooled
+
+    @property
+    def _kept(self) -> bool:
+        return self._connection is not None and not self._connection.closed
+
+    def _transact(self, txn: Transaction[T], deadline: float) -> Work[T]:
+        days_missing = False
+        for tries in range(1, _TRIES + 1):
+            try:
+                if days_missing:
+                    yield from driving((yield from self._open(deadline)), _missing_days())
+                return (yield from self._once(txn, deadline))
+            except (psycopg.Error, OSError) as error:
+                days_missing = _day_is_missing(error)
+                if tries < _TRIES and (days_missing or _can_retry(error)):
+                    yield from self._rollback()
+                    continue
+                yield from (self._drop() if isinstance(error, _LOST) else self._rollback())
+                raise translate(error, sent=True) from error
+            except Exception:
+                yield from self._rollback()
+                raise
+            except BaseException:  # cancelled or interrupted: a statement may still be running on the connection
+                yield from self._drop()
+                raise
+        raise AssertionError("unreachable")
+
+    def _once(self, txn: Transaction[T], deadline: float) -> Work[T]:
+        kept = self._kept
+        connection = yield from self._open(deadline)
+        autocommit = self._session.autocommit(txn)
+        harmless = True
+        try:
+            if autocommit:
+                if kept and not txn.again and self._in_doubt():
+                    yield connection.execute("", prepare=False)
+                self._used_at, harmless = time.monotonic(), txn.again
+                return (yield from self._autocommit(connection, txn))
+            yield connection.execute(self._session.begin(txn), prepare=False)
+        except psycopg.OperationalError:
+            # The connection may have been lost since its last use. Nothing has been written if the test or `begin` failed.
+            if not kept or not harmless:
+                raise
+            yield from self._drop()
+            return (yield from self._once(txn, deadline))
+        value = yield from driving(connection, txn.steps())
+        yield connection.execute("rollback" if txn.dry else "commit", prepare=False)
+        return value
+
+    def _in_doubt(self) -> bool:
+        """Whether the connection may be closed. A server sends nothing between two requests, except its farewell."""
+        if time.monotonic() - self._used_at > IDLE_SECONDS:
+            return True
+        with _Selector() as selector:
+            selector.register(self._connection.fileno(), selectors.EVENT_READ)
+            return bool(selector.select(0))
+
+    def _autocommit(self, connection: Any, txn: Transaction[T]) -> Work[T]:
+        """Runs a transaction without a transaction block."""
+        if (choices := self._session.planner_choices(txn)) is not None:
+            yield connection.execute(choices, prepare=False)
+        return (yield from driving(connection, txn.steps()))
+
+    def _open(self, deadline: float = math.inf) -> Work[Any]:
+        """Opens the connection if necessary. Its waits end at `deadline`."""
+        if not self._kept:
+            try:
+                self._connection = yield self._kind.connect(self._url, **self._options(deadline))
+                self._connection.deadline = deadline
+                cursor = yield self._connection.execute(BACKEND, prepare=False)
+                self._session = Session(self._connection, (yield cursor.fetchall())[0][0])
+                if (setup := self._session.setup()) is not None:
+                    yield self._connection.execute(setup, prepare=False)
+            except (psycopg.Error, OSError) as error:
+                yield from self._drop()
+                raise translate(error) from error
+        self._connection.deadline = deadline
+        return self._connection
+
+    def _options(self, deadline: float) -> dict[str, Any]:
+        left = max(1, min(CONNECT_SECONDS, deadline - time.monotonic()))
+        return {**connect_options(self._purpose), "connect_timeout": int(left)}
+
+    def _rollback(self) -> Work[None]:
+        try:
+            if self._kept:
+                yield self._connection.execute("rollback", prepare=False)
+        except (psycopg.Error, OSError):
+            yield from self._drop()
+
+    def _drop(self) -> Work[None]:
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            yield connection.close()
+
+
+class AsyncLink(_Link):
+    """An asyncio connection for one purpose. Tasks can share it: their transactions run one after the other."""
+
+    def __init__(self, url: str, purpose: str, seconds: float = PATIENCE) -> None:
+        super().__init__(url, purpose, seconds, _AsyncConnection)
+        self._lock = asyncio.Lock()
+
+    async def run(self, txn: Transaction[T]) -> T:
+        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
+        deadline = min(txn.deadline, time.monotonic() + self._seconds)
+        try:
+            async with asyncio.timeout(self._seconds):
+                await self._lock.acquire()
+        except TimeoutError as error:
+            raise translate(error) from None
+        try:
+            return await run_awaited(self._transact(txn, deadline))
+        finally:
+            self._lock.release()
+
+    async def connection(self) -> psycopg.AsyncConnection[Any]:
+        """The connection, opened if necessary."""
+        connection: psycopg.AsyncConnection[Any] = await run_awaited(self._open())
+        return connection
+
+    async def close(self) -> None:
+        """Closes the connection. The next `run` opens it again."""
+        await run_awaited(self._drop())
+
+
+class Link(_Link):
+    """The synchronous twin, for heartbeat threads and clients. Do not share it between threads."""
+
+    def __init__(self, url: str, purpose: str, seconds: float = PATIENCE) -> None:
+        super().__init__(url, purpose, seconds, _Connection)
+
+    def run(self, txn: Transaction[T]) -> T:
+        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
+        return run_now(self._transact(txn, min(txn.deadline, time.monotonic() + self._seconds)))
+
+    def connection(self) -> psycopg.Connection[Any]:
+        """The connection, opened if necessary."""
+        connection: psycopg.Connection[Any] = run_now(self._open())
+        return connection
+
+    def close(self) -> None:
+        """Closes the connection. The next `run` opens it again."""
+        run_now(self._drop())
+
+
+def driving(connection: Any, steps: Steps[T]) -> Work[T]:
+    """Runs steps on a connection. The caller begins and ends the transaction."""
+    try:
+        query = next(steps)
+        while True:
+            cursor = yield connection.execute(query.sql, query.params)
+            query = steps.send((yield cursor.fetchall()) if cursor.rownumber is not None else [])
+    except StopIteration as done:
+        value: T = done.value
+        return value
+    finally:
+        steps.close()
+
+
+def drive(connection: psycopg.Connection[Any], steps: Steps[T]) -> T:
+    """Runs steps on a synchronous connection, inside the caller's transaction."""
+    return run_now(driving(connection, steps))
+
+
+async def drive_async(connection: psycopg.AsyncConnection[Any], steps: Steps[T]) -> T:
+    """The asyncio twin of `drive`."""
+    return await run_awaited(driving(connection, steps))

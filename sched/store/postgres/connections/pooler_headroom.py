@@ -1,0 +1,121 @@
+"""Keeps the transactions of handlers from taking the last server connection of a pooler.
+
+Heartbeats, begins and ends need a server connection for a millisecond each, so one is enough for all members. Rota does not know the
+size of the pool. So a handler's transaction begins, which takes a server connection, and then another client connection tries to get
+one, too. If it cannot, the transaction gives its own back and waits. The rule needs no agreement between processes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import math
+import random
+import threading
+import time
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import Unreachable
+from rota.sched.store.common.seal import is_async, with_driver
+from rota.sched.store.transaction import Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    import sqlalchemy as sa
+    from rota.sched.store.protocol import SyncLink
+
+WAIT_SECONDS = 30.0
+"""The longest time that a transaction waits for its turn."""
+PROBE_SECONDS = 0.1
+"""A probe that takes this much longer than twice the fastest one has found no server connection."""
+PAUSES = 0.05, 1.0
+"""The shortest and the longest pause after such a probe."""
+CROWDED_SECONDS = 10.0
+"""For this long after such a probe, the transactions of a process try one at a time."""
+
+
+@transaction()
+def _nothing() -> Steps[None]:
+    yield from ()
+
+
+class Headroom:
+    """Admits the transactions of one process. `link` connects to the pooler at its first use."""
+
+    def __init__(self, link: SyncLink) -> None:
+        self._link = link
+        self._thread = concurrent.futures.ThreadPoolExecutor(1, "headroom")
+        self._lock = threading.Lock()
+        self._probe: concurrent.futures.Future[None] | None = None
+        """The probe that has not started. It counts for all transactions that have begun before it starts."""
+        self._fastest = math.inf
+        self._pause = PAUSES[0]
+        self._closed_until = self._crowded_until = 0.0
+        self._trying = False
+
+    def enter(self, connection: sa.Connection, begin: Callable[[], None], give_back: Callable[[], None]) -> None:
+        """Begins a transaction once another server connection is left. Raises Unreachable after WAIT_SECONDS."""
+        end = time.monotonic() + WAIT_SECONDS
+        while time.monotonic() < end:
+            if not self._take_turn():
+                _wait(connection, concurrent.futures.Future(), PAUSES[0])
+                continue
+            try:
+                begin()
+                if time.monotonic() >= self._closed_until and self._has_spare(connection):
+                    return
+                give_back()
+            finally:
+                self._trying = False
+        raise Unreachable(
+            f"the pooler had no server connection to spare for ctx.transaction() within {WAIT_SECONDS:g} s, and Rota leaves the last "
+            "one to its heartbeats: enlarge the pool (PgBouncer's default_pool_size), or lower ROTA_CONCURRENCY"
+        )
+
+    def close(self) -> None:
+        """Closes the connection of the probes. The next one opens it again."""
+        if self._fastest < math.inf:
+            self._thread.submit(self._link.close).result()
+
+    def _take_turn(self) -> bool:
+        with self._lock:
+            now = time.monotonic()
+            if now < self._closed_until or (self._trying and now < self._crowded_until):
+                return False
+            self._trying = True
+            return True
+
+    def _has_spare(self, connection: sa.Connection) -> bool:
+        with self._lock:
+            probe = self._probe = self._probe or self._thread.submit(self._run_probe)
+        _wait(connection, probe, PROBE_SECONDS + (2 * self._fastest if self._fastest < math.inf else 0))
+        if probe.done():
+            probe.result()
+            self._pause = PAUSES[0]
+            return True
+        now = time.monotonic()
+        self._closed_until = now + self._pause * random.uniform(0.5, 1.5)  # noqa: S311 - jitter
+        self._crowded_until, self._pause = now + CROWDED_SECONDS, min(PAUSES[1], 2 * self._pause)
+        return False
+
+    def _run_probe(self) -> None:
+        with self._lock:
+            self._probe = None
+        began = time.monotonic()
+        self._link.run(_nothing())
+        self._fastest = min(self._fastest, time.monotonic() - began, 1.0)
+
+
+def _wait(connection: sa.Connection, future: concurrent.futures.Future[None], seconds: float) -> None:
+    """Waits until the future is done, at most for `seconds`. On an asyncio connection, the event loop goes on meanwhile."""
+    if is_async(connection):
+        with_driver(connection, lambda _: _await(future, seconds))
+    else:
+        concurrent.futures.wait([future], seconds)
+
+
+async def _await(future: concurrent.futures.Future[None], seconds: float) -> None:
+    with suppress(Exception):  # the caller reads the outcome from the future
+        await asyncio.wait_for(asyncio.shield(asyncio.wrap_future(future)), seconds)

@@ -1,0 +1,117 @@
+"""Seals the transaction of a handler, so that only Rota can end it.
+
+Inside psycopg's own transaction block, a connection refuses `commit()`, `rollback()` and autocommit. The cursors of this module refuse
+SQL text that does the same.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
+
+import psycopg
+from psycopg import sql
+from psycopg.pq import TransactionStatus
+from rota.sched.base.errors import Refused
+from rota.sched.handlers.context import CURRENT
+from rota.sched.store.common.seal import forbidden, is_async, with_driver
+from rota.sched.store.postgres.connections.ending_commands import ending
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    import sqlalchemy as sa
+    from rota.sched.handlers.context import Context
+    from rota.sched.store.postgres.connections.pooler_headroom import Headroom
+
+_HOLDERS: WeakKeyDictionary[psycopg.BaseConnection[Any], Context | None] = WeakKeyDictionary()
+"""The connections that are sealed, each with the attempt that uses it."""
+
+
+@contextmanager
+def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
+    """Begins a transaction that the handler cannot end. Commits it at the end of the block, or rolls back after an error."""
+    driver: Any = connection.connection.driver_connection
+    driver.cursor_factory = _AsyncCursor if is_async(connection) else _Cursor
+    block = _Block(connection)
+    if driver.prepare_threshold is None:  # see `session.pooled`
+        headroom.enter(connection, block.begin, lambda: block.end(psycopg.Rollback()))
+    else:
+        block.begin()
+    _HOLDERS[driver] = CURRENT.get()
+    try:
+        yield
+    except BaseException as error:
+        if not driver.closed:
+            block.end(error)
+        raise
+    else:
+        block.end(None)
+    finally:
+        del _HOLDERS[driver]
+
+
+class _Block:
+    """psycopg's transaction block, on a synchronous or an asyncio connection."""
+
+    def __init__(self, connection: sa.Connection) -> None:
+        self._connection = connection
+        self._enter, self._exit = ("__aenter__", "__aexit__") if is_async(connection) else ("__enter__", "__exit__")
+
+    def begin(self) -> None:
+        driver: Any = self._connection.connection.driver_connection
+        self._block = driver.transaction()
+        with_driver(self._connection, lambda _: getattr(self._block, self._enter)())
+
+    def end(self, error: BaseException | None) -> None:
+        leave = getattr(self._block, self._exit)
+        with_driver(self._connection, lambda _: leave(error and type(error), error, None))
+
+
+class _Checking:
+    """A cursor that looks at each statement before it sends it."""
+
+    connection: Any
+
+    def _check(self, query: Any) -> Any:
+        connection, run = self.connection, CURRENT.get()
+        if run is not None and _HOLDERS.get(connection) is not run:
+            raise Refused(
+                f"run {run.idempotency_key} uses the connection of a ctx.transaction() that is not open for it, and that other runs "
+                "share: move the statement into the block, or open a connection of your own"
+            )
+        if connection in _HOLDERS:
+            if connection.pgconn.transaction_status == TransactionStatus.IDLE:
+                raise forbidden("ending the transaction")
+            if command := ending(_text(query, connection)):
+                raise forbidden(command)
+        return query
+
+    def execute(self, query: Any, *args: Any, **options: Any) -> Any:
+        return super().execute(self._check(query), *args, **options)  # type: ignore[misc]
+
+    def executemany(self, query: Any, *args: Any, **options: Any) -> Any:
+        return super().executemany(self._check(query), *args, **options)  # type: ignore[misc]
+
+    def stream(self, query: Any, *args: Any, **options: Any) -> Any:
+        return super().stream(self._check(query), *args, **options)  # type: ignore[misc]
+
+    def copy(self, statement: Any, *args: Any, **options: Any) -> Any:
+        return super().copy(self._check(statement), *args, **options)  # type: ignore[misc]
+
+
+class _Cursor(_Checking, psycopg.Cursor[Any]):
+    pass
+
+
+class _AsyncCursor(_Checking, psycopg.AsyncCursor[Any]):
+    pass
+
+
+def _text(query: Any, connection: psycopg.BaseConnection[Any]) -> str:
+    if isinstance(query, str):
+        return query
+    if isinstance(query, bytes):
+        return query.decode("latin-1")
+    return query.as_string(connection) if isinstance(query, sql.Composable) else sql.as_string(query, connection)

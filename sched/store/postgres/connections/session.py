@@ -1,0 +1,110 @@
+"""Settings of Rota's own connections: time limits, value formats and the planner's choices.
+
+A role or database can have its own settings (`alter role ... set`), and Rota's statements must not depend on them. Rota
+therefore sets everything it needs once per connection. Behind a pooler in transaction mode, each transaction may run in another
+session, so each transaction sets everything again.
+
+Rota respects two settings of the role or database. Administrators use `default_transaction_read_only` to stop all writes, and
+Rota waits until it is off. `synchronous_commit` may have any value but `off`, because a crash of Postgres would then lose
+acknowledged jobs.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from psycopg import sql
+from rota.sched.store.postgres.connections.loaders import tolerate
+
+if TYPE_CHECKING:
+    import psycopg
+    from rota.sched.store.transaction import Transaction
+
+STATEMENT_SECONDS = 30
+"""The server cancels a statement after this time. The client waits a little longer, and then drops the connection."""
+
+IDLE_SECONDS = 10
+"""The server ends a transaction that has been idle for this long, and releases its locks. This happens to frozen processes."""
+
+_SETTINGS = {
+    "statement_timeout": f"{STATEMENT_SECONDS}s",
+    "idle_in_transaction_session_timeout": f"{IDLE_SECONDS}s",
+    "idle_session_timeout": "0",
+    "lock_timeout": "0",
+    # Compiling a statement takes longer than running any of Rota's: 50 ms for the first on a connection, and 10 ms for each
+    # further one.
+    "jit": "off",
+    "datestyle": "ISO",
+    "intervalstyle": "postgres",
+    "timezone": "UTC",
+    "extra_float_digits": "1",
+    "array_nulls": "on",
+    "standard_conforming_strings": "on",
+}
+_SINCE_17 = {"transaction_timeout": "0"}
+_ISOLATION = "read committed"
+# With fresh statistics of a nearly empty table, the planner has chosen to scan the whole table.
+_CHOICES = ("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan")
+BACKEND = "select pg_backend_pid()"
+
+
+class Session:
+    """The settings of one connection. `backend` is the result of BACKEND on it."""
+
+    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], backend: int) -> None:
+        tolerate(connection)
+        self.pooled = pooled(connection, backend)
+        self._settings = {**_SETTINGS, **(_SINCE_17 if connection.info.server_version >= 170000 else {})}
+        self._pinned = False
+
+    def setup(self) -> sql.SQL | None:
+        """Statements to run once on a new connection."""
+        if self.pooled:
+            return None
+        return sql.SQL(_all_settings(self._settings | {"default_transaction_isolation": _ISOLATION}))
+
+    def begin(self, txn: Transaction[Any]) -> sql.SQL:
+        """The statements that begin a transaction."""
+        choices = _choices(txn.pinned) if txn.pinned != self._pinned else {}
+        if self.pooled:
+            return sql.SQL(f"begin isolation level {_ISOLATION}; {_all_settings(self._settings | choices, local=True)}")
+        return sql.SQL(f"begin; {_set(choices, local=True)}" if choices else "begin")
+
+    def autocommit(self, txn: Transaction[Any]) -> bool:
+        """Whether the transaction runs without a transaction block. Behind a pooler it cannot, because its settings need one."""
+        return txn.single and not self.pooled
+
+    def planner_choices(self, txn: Transaction[Any]) -> sql.SQL | None:
+        """The statement to run before a transaction in autocommit mode, if the planner's choices have to change."""
+        if txn.pinned == self._pinned:
+            return None
+        self._pinned = txn.pinned
+        return sql.SQL(_set(_choices(txn.pinned)))
+
+
+def pooled(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], backend: int) -> bool:
+    """Whether the connection goes through a pooler. BACKEND then returns another process than the driver saw at the start.
+
+    In transaction mode each transaction may run in another session, where prepared statements are missing or different. So this
+    also turns prepared statements off for the connection.
+    """
+    if backend == connection.info.backend_pid:
+        return False
+    connection.prepare_threshold = None
+    return True
+
+
+def _choices(pinned: bool) -> dict[str, str]:  # noqa: FBT001 - as in Transaction
+    return dict.fromkeys(_CHOICES, "off" if pinned else "on")
+
+
+def _all_settings(settings: dict[str, str], *, local: bool = False) -> str:
+    durable = (
+        f"select set_config('synchronous_commit', 'on', {local}) where current_setting('synchronous_commit') = 'off'"
+    )
+    return f"{_set(settings, local=local)}; {durable}"
+
+
+def _set(settings: dict[str, str], *, local: bool = False) -> str:
+    how = "set local" if local else "set"
+    return "; ".join(f"{how} {name} = '{value}'" for name, value in settings.items())

@@ -1,0 +1,175 @@
+"""SQL fragments and array parameters that several statements share."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.model.job import FORMER, FORMER_SECONDS
+from rota.sched.model.limits import JOB, KEY_LIMIT
+from rota.sched.model.run import KEPT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+
+def tick(column: str) -> str:
+    """SQL for a timestamptz as the canonical text of a tick: RFC 3339, UTC, microseconds."""
+    return f"""to_char({column} at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"""
+
+
+def array(values: Iterable[object]) -> str:
+    """An array parameter in Postgres' own text format, for ids, ticks and numbers, which need no quotes.
+
+    The driver inspects every element of a list. For large batches that takes longer than the statement itself.
+    """
+    return f"{{{','.join(map(str, values))}}}"
+
+
+def quoted(values: Iterable[str]) -> str:
+    """Like `array`, for any text."""
+    escaped = (value.replace("\\", "\\\\").replace('"', '\\"') for value in values)
+    return array(f'"{value}"' for value in escaped)
+
+
+def sparse(values: Sequence[object]) -> list[object] | None:
+    """An array parameter for values that are usually all None. `unnest` pads the shorter array with nulls."""
+    return None if values.count(None) == len(values) else list(values)
+
+
+REMEMBER = f"""insert into rota.key (scope, key, job_id, request, until)
+  select '{FORMER}', name, id, '', clock_timestamp() + interval '{FORMER_SECONDS} s' from gone where name is not null
+  on conflict (scope, key) do update set job_id = excluded.job_id, until = excluded.until"""
+"""Keeps the names of the deleted jobs in `gone`, so that people can still find them."""
+
+LIVE_MEMBER = """me as materialized (
+  select id from rota.member where id = %(member)s and state = 'live' for key share
+)"""
+"""Locks the caller's own member row, so that only live members can claim and begin (docs/explanation/protocol.md).
+
+KEY SHARE allows heartbeats. It conflicts with the FOR UPDATE lock that a sweep takes before it declares a member dead.
+"""
+
+PAST = """job_id, scheduled_for, queue, handler, tenant, args, attempt, losses, fence, owner, due_at, claimed_at, begun_at,
+  lineage, submitter"""
+"""The columns of a run that `history` and `dead` keep. They keep `errors`, too, but FINISH adds to them first."""
+
+
+def with_error(errors: str, entry: str) -> str:
+    """SQL that adds `entry`, with the current time, to a run's errors. Keeps the first error and the latest, KEPT in total.
+
+    An interruption replaces one of the same type just before it.
+    """
+    stamped = f"{entry} || jsonb_build_object('at', {tick('clock_timestamp()')})"
+    return f"""case when {entry} is null then {errors}
+    when {entry} ? 'interruption' and {errors} -> -1 ->> 'type' = {entry} ->> 'type'
+      then ({errors} - -1) || jsonb_build_array({stamped})
+    when jsonb_array_length({errors}) >= {KEPT} then ({errors} - 1) || jsonb_build_array({stamped})
+    else coalesce({errors}, '[]') || jsonb_build_array({stamped}) end"""
+
+
+DEAD = f"{PAST}, part, policy, catchup, missed"
+"""The columns that `dead` keeps. A redrive needs them to restore the run."""
+
+_BURIED = f"{DEAD}, died_at, reason, errors"
+DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
+  set ({_BURIED}) = ({", ".join(f"excluded.{column}" for column in _BURIED.replace(",", " ").split())})"""
+"""A tick can die twice, for example after a restore from a backup. The later death replaces the earlier one."""
+
+HELD = "timestamptz '9999-12-31 00:00+00'"
+"""The `ready_at` of a held run, which waits until its limits have room."""
+
+
+def covers(run: str) -> str:
+    """SQL that is true if limit `l` applies to a run or job."""
+    return f"({run}.handler = any(l.handlers) or l.name in ('queue:' || {run}.queue, 'tenant:' || {run}.tenant))"
+
+
+def gates(run: str, job_id: str, alone: str) -> str:
+    """SQL for the limits that a run has to pass, in the form of `rota.sched.model.limits.gates`.
+
+    alone: whether the runs of its job must not overlap.
+    """
+    key = f"case l.key when 'tenant' then {run}.tenant else {run}.args ->> l.key end"
+    return f"""case when {alone} or exists (select from rota.limits) then (
+    select (jsonb_build_array({run}.queue) || jsonb_agg(jsonb_build_array(name, key) order by kind, name))::text from (
+      select l.name, left(coalesce({key}, ''), {KEY_LIMIT}) as key, (strpos(l.name, ':') > 0)::int as kind
+      from rota.limits l where {covers(run)}
+      union all select '{JOB}' || {job_id}, '', 2 where {alone}) g) end"""
+
+
+ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
+"""SQL that is true if the runs of job `j` must not overlap."""
+
+
+def alone(run: str) -> str:
+    """SQL that is true if a run must not overlap others of its job. `run` has its key as `id` and `tick`.
+
+    Once a schedule has ended, only its runs know that they take turns: this run, or those that are held.
+    """
+    return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
+      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}') > 0
+        and (o.state = 'held' or o.scheduled_for = {run}.tick)))"""
+
+
+def only_alone(limits: str) -> str:
+    """SQL that is true for runs that have no limits except that they must not overlap others of their job."""
+    return f"coalesce({limits}::jsonb #>> '{{1,0}}' like '{JOB}%%', true)"
+
+
+WAKE_CHANNEL = "rota_wake"
+"""The NOTIFY channel of schedulers, for cancel requests and for jobs that are due before a scheduler wakes (see `late`)."""
+
+SLOT_NOTE = "!slot"
+"""The notification that a run with limits has given up its slot. One of the schedulers starts the next one."""
+
+CANCEL_NOTE = "!cancel "
+"""The prefix of a notification that asks for a job's running runs to stop. The job's id follows."""
+
+MAX_PAUSE = 5.0
+"""The longest time between two polls of a scheduler, in seconds."""
+
+ASLEEP_UNTIL = f"""(
+    select least(max(m.wakes_at), clock_timestamp() + interval '{MAX_PAUSE} s') from rota.member m
+    where m.state = 'live' and m.kind = 'scheduler' having max(m.wakes_at) is not null)"""
+"""SQL for the time until which a scheduler sleeps. Null if all are awake."""
+
+
+def late(at: str, condition: str) -> str:
+    """SQL for the payload of a wake-up notification about something that is due `at`.
+
+    If `condition` holds, claims may have passed it already. The payload then has the time, and schedulers read again from
+    there. The time is in whole seconds, because Postgres merges equal notifications of one transaction.
+    """
+    return f"case when {condition} then floor(extract(epoch from {at}))::bigint::text else '' end"
+
+
+DEATH = f"job_id::text, {tick('scheduled_for')}, reason"
+"""The columns of a `Death`, read from a row of `dead`."""
+
+OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
+    handler = split_part(%(handler)s, '.', 2)
+    and queue in (select s.queue from rota.served s where s.app = split_part(%(handler)s, '.', 1))))"""
+"""Selects jobs or runs by handler. A full name, APP.HANDLER, selects the handler in the queues that the app's workers serve."""
+
+ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
+    and ready_at is distinct from {HELD}"""
+"""Selects runs from the low watermark on, below which no run is alive (sched/store/postgres/upkeep/sweep.py). Leaves out held runs.
+
+A scan along the index run_claimed then skips the entries of ended runs, which an old snapshot keeps from being vacuumed.
+"""
+
+_SPACES = r"[\t-\r\u001c-\u0020\u0085\u00a0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000]+"
+"""White space as Python sees it. In Postgres, the class of spaces depends on the locale."""
+_WORDS = f"btrim(regexp_replace(left(reason, 200), '{_SPACES}', ' ', 'g'))"
+CAUSE = f"coalesce(nullif(regexp_replace({_WORDS}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
+"""The cause of a dead run, as `rota.sched.model.dead.cause_of` returns it."""
+
+SAME_RUN = "(r.job_id, r.scheduled_for) >= (x.id, x.tick) and (r.job_id, r.scheduled_for) <= (x.id, x.tick)"
+"""Matches run `r` with the key in `x`, in a form that leaves the planner only a lookup by primary key.
+
+With `=`, the planner can choose a scan of the whole index. It did so after an ANALYZE of a nearly empty table that grew later:
+128 of 20,000 runs took 2 s instead of 2 ms.
+"""
+
+SAME_JOB = "j.id >= x.id and j.id <= x.id"
+"""Matches job `j` with the id in `x`, in the same form. With `=`, a new store claimed its first 20,000 jobs at 350/s."""

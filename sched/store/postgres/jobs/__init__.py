@@ -1,0 +1,1 @@
+"""The path of a job: submit, claim, admission, begin and end, and users' changes on the way."""

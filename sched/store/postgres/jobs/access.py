@@ -1,0 +1,128 @@
+"""Access rights of AMQP users: the table `access`, and the condition that statements on jobs and runs share.
+
+The condition is part of each statement that changes a row, so revoking a right takes effect with the next statement. To a
+sender without the right, a row looks missing: the response is the same as for an unknown id.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.model.access import SHELL, Right, forbidden
+from rota.sched.model.job import FORMER
+from rota.sched.store.postgres.jobs.handlers import NameStatements
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.errors import Refused
+    from rota.sched.base.ids import IdRange
+    from rota.sched.model.access import Sender
+
+
+def may(row: str, needs: str = "%(needs)s::text[]", user: str = "%(user)s::text") -> str:
+    """SQL that is true if `user` has the rights `needs` on `row`, a job or run. A null user may do everything.
+
+    Users may change and redrive what they submitted themselves. Everything else needs an entry in `access`.
+    """
+    return f"""({user} is null or not exists (
+    select from unnest({needs}) need(action)
+    where not (need.action <> 'submit' and {row}.handler <> '{SHELL}' and {row}.submitter is not distinct from {user})
+      and not exists (
+        select from rota.access a where a.username in ({user}, '*') and a.action = need.action
+          and coalesce(a.handler = {row}.handler, {row}.handler <> '{SHELL}')
+          and coalesce(a.queue = {row}.queue, true) and coalesce(a.tenant = coalesce({row}.tenant, ''), true))))"""
+
+
+PLACES = (("job", "id"), ("run", "job_id"), ("dead", "job_id"), ("history", "job_id"))
+PERMITTED = " union all ".join(
+    f"(select 1 from rota.{table} x where x.{column} = %(id)s and {may('x')} limit 1)" for table, column in PLACES
+)
+
+
+def _ends(table: str, column: str) -> str:
+    """The first three ids of a range and its last id. That is enough to tell one job from several."""
+    within = f"select {column} as id from rota.{table} where {column} between %(low)s and %(high)s order by {column}"
+    return f"({within} limit 3) union all ({within} desc limit 1)"
+
+
+WITH_KEY = f"""
+select job_id::text from rota.key where scope in ('', '{FORMER}') and key = %s and until > clock_timestamp() order by scope limit 1
+"""
+FIND = f"select distinct id::text from ({' union all '.join(_ends(*place) for place in PLACES)}) x order by 1 limit 5"
+
+_ALLOWED = may("x", "array['submit']", "x.submitter")
+UNSUBMITTABLE = f"""
+select x.n::int, {_ALLOWED}
+from unnest(%(submitters)s::text[], %(handlers)s::text[], %(queues)s::text[], %(tenants)s::text[])
+  with ordinality x(submitter, handler, queue, tenant, n)
+where not (exists (select from rota.queue q where q.name = x.queue) and {_ALLOWED})
+"""
+
+_COLUMNS = "username, action, handler, queue, tenant"
+_ENTRIES = (
+    "unnest(%(users)s::text[], %(actions)s::text[], %(handlers)s::text[], %(queues)s::text[], %(tenants)s::text[])"
+)
+RIGHTS = f"select {_COLUMNS} from rota.access order by {_COLUMNS}"
+ALLOW = f"insert into rota.access ({_COLUMNS}) select * from {_ENTRIES} on conflict do nothing returning {_COLUMNS}"
+REVOKE = f"""
+delete from rota.access using {_ENTRIES} x(u, a, h, q, t)
+where username = u and action = a and coalesce(handler = h, h is null) and coalesce(queue = q, q is null)
+  and coalesce(tenant = t, t is null)
+returning {_COLUMNS}
+"""
+
+
+class AccessStatements(NameStatements):
+    """Access rights of AMQP users. Schedulers do not cache them."""
+
+    @transaction()
+    def access(self, allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
+        """Adds rights, or removes all rights that `revoke` covers, and returns them. Without arguments, returns all rights."""
+        if not (allow or revoke):
+            return [Right(*row) for row in (yield Query(RIGHTS))]
+        changed = []
+        for sql, rights in ((ALLOW, allow), (REVOKE, revoke)):
+            if rights:
+                names = ("users", "actions", "handlers", "queues", "tenants")
+                columns = map(list, zip(*rights, strict=True))
+                changed += yield Query(sql, dict(zip(names, columns, strict=True)))
+        return sorted([Right(*row) for row in changed], key=str)
+
+    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
+        """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index.
+
+        Either the user lacks the right, or the queue is unknown.
+        """
+        users, handlers, queues, tenants = map(list, zip(*jobs, strict=True))
+        params = {"submitters": users, "handlers": handlers, "queues": queues, "tenants": tenants}
+        rows = yield Query(UNSUBMITTABLE, params)
+        refusals = {}
+        for n, allowed in rows:
+            user, handler, queue, tenant = jobs[n - 1]
+            refusals[n - 1] = (
+                (yield from self.no_such_queue(queue)) if allowed else forbidden(user, handler, queue, tenant)
+            )
+        return refusals
+
+    @staticmethod
+    def jobs_named(name: str) -> Steps[list[str]]:
+        return [job_id for (job_id,) in (yield Query("select id::text from rota.job where name = %s", [name]))]
+
+    @staticmethod
+    def jobs_with_key(key: str) -> Steps[list[str]]:
+        return [job_id for (job_id,) in (yield Query(WITH_KEY, [key]))]
+
+    @staticmethod
+    def jobs_between(span: IdRange) -> Steps[list[str]]:
+        return [job_id for (job_id,) in (yield Query(FIND, span._asdict()))]
+
+    @staticmethod
+    def permitted(sender: Sender, job_id: str) -> Steps[bool]:
+        return bool((yield Query(PERMITTED, {"id": job_id, **rights_of(sender)})))
+
+
+def rights_of(sender: Sender | None) -> dict[str, Any]:
+    """The parameters of `may`."""
+    return {"user": sender and sender.user, "needs": list(sender.needs) if sender else []}

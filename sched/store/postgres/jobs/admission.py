@@ -1,0 +1,178 @@
+"""Limits and held runs. `rota.sched.model.admission` decides which of them start.
+
+A held run has no message and takes no slot. Its row is found by the index run_held, however many others there are. One transaction at
+a time starts held runs or changes limits: it locks the row `turns` of `rota.duty`, and only then reads which slots are free. With the
+older snapshot of a single statement, two schedulers could give away the same slot.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from psycopg.types.json import Jsonb
+from rota.sched.model.admission import Lane, Slot
+from rota.sched.model.attempts import Dispatch
+from rota.sched.model.limits import StoredLimit
+from rota.sched.store.common.limits import next_turns
+from rota.sched.store.postgres.fragments import ALIVE, HELD, LIVE_MEMBER, SAME_RUN, alone, covers, gates, tick
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+    from datetime import datetime
+
+    from rota.sched.store.postgres.jobs.claim import SchedulerState
+
+MOST_LANES = 1000
+"""The most lanes that a scheduler looks at in one go. The next look continues after them."""
+
+LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
+LIMITS = "select name, handlers, code, own, state from rota.limits"
+WRITE = """
+insert into rota.limits (name, handlers, key, code, own, state) values (%s, %s, %s, %s, %s, %s)
+on conflict (name) do update set handlers = excluded.handlers, key = excluded.key, code = excluded.code, own = excluded.own,
+  state = excluded.state
+"""
+
+# Runs with a `ready_at` have given up their slots. A run without a handler keeps none, or a mistake would block a limit for an hour.
+SLOTS = f"""
+select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
+where limits is not null and ready_at is distinct from {HELD} and ready_at is null and state <> 'retrying' and unknown_since is null
+group by 1, 2
+"""
+
+# This reads one index entry for each lane, and then up to `most` of its runs.
+LANES = f"""
+with recursive lane as (
+  select min(limits) as limits from rota.run where ready_at = {HELD} and limits > %(after)s
+  union all
+  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > lane.limits) from lane
+  where lane.limits is not null
+)
+select limits, (select count(*)::int from (select from rota.run r where r.ready_at = {HELD} and r.limits = lane.limits limit %(most)s) x),
+  (select {tick("r.due_at")} from rota.run r where r.ready_at = {HELD} and r.limits = lane.limits order by r.due_at limit 1)
+from lane where limits is not null limit {MOST_LANES}
+"""
+
+AHEAD = f"""
+select count(*) from (
+  select from rota.run where ready_at = {HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
+"""
+
+# Locks the rows of jobs whose runs must not overlap. Returns them, and the jobs that have ended.
+LOCK_JOBS = """
+with locked as materialized (
+  select id from rota.job where id = any(%(ids)s::uuid[]) order by id for update skip locked
+)
+select x.id::text from unnest(%(ids)s::uuid[]) x(id)
+where x.id in (select id from locked) or not exists (select from rota.job j where j.id = x.id)
+"""
+BUSY_JOBS = """
+select distinct job_id::text from rota.run
+where job_id = any(%(ids)s::uuid[]) and (state in ('running', 'retrying') or state = 'waiting' and ready_at is null)
+"""
+
+# A sweep reads the runs from a low watermark on, so the claim of a held run counts from here. If the limits of a run have changed, it
+# does not start, but passes them again (READY).
+ADMIT = f"""
+with {LIVE_MEMBER},
+next as materialized (
+  select r.* from me cross join unnest(%(lanes)s::text[], %(numbers)s::int[]) lane(limits, n) cross join lateral (
+    select job_id as id, scheduled_for as tick, queue, handler, tenant, args, limits from rota.run r
+    where r.ready_at = {HELD} and r.limits = lane.limits
+    order by r.due_at limit lane.n for update skip locked) r
+),
+turn as materialized (
+  select id, tick, coalesce({gates("next", "id", alone("next"))} = limits collate "C", false) as starts from next
+)
+update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
+  scheduler = %(member)s, claimed_at = clock_timestamp(), dispatched_at = null,
+  ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end
+from turn x where {SAME_RUN}
+returning dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100)
+"""
+
+# Claims that do not know a new limit yet have locked their members. They have ended when this returns. Running runs continue, but
+# count from now on.
+CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
+WITHDRAW = f"""
+with x as materialized (
+  select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, state = 'running' as runs from rota.run r
+  where r.{ALIVE} and r.ready_at is null and exists (
+    select from rota.limits l where {covers("r")}
+      and (l.name = %(name)s or strpos(coalesce(r.limits, ''), ', ["' || l.name || '"') = 0))
+  order by 1, 2 for update skip locked
+)
+update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
+  dispatch = case when x.runs then r.dispatch else 0 end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
+from x where {SAME_RUN}
+"""
+
+
+class TurnStatements:
+    """Limits, and the runs that wait for them."""
+
+    @staticmethod
+    def clock() -> Steps[datetime]:
+        rows: list[tuple[datetime]] = yield Query("select clock_timestamp()")
+        return rows[0][0]
+
+    @staticmethod
+    def lock_turns() -> Steps[datetime]:
+        rows: list[tuple[datetime]] = yield Query(LOCK)
+        return rows[0][0]
+
+    @staticmethod
+    def known_limits() -> Steps[dict[str, StoredLimit]]:
+        return {row[0]: StoredLimit(*row) for row in (yield Query(LIMITS))}
+
+    @staticmethod
+    def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
+        for name, limit in sorted(limits.items()):
+            rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, limit.state))
+            yield Query(WRITE, [name, list(limit.handlers), limit.key, *rules])
+        if useless := [name for name, limit in limits.items() if limit.useless]:
+            yield Query("delete from rota.limits where name = any(%s)", [useless])
+
+    @staticmethod
+    def withdraw(name: str | None) -> Steps[None]:
+        yield Query(CLAIMS)
+        yield Query(WITHDRAW, {"name": name})
+
+    @staticmethod
+    def occupied() -> Steps[list[Slot]]:
+        return [Slot(*row) for row in (yield Query(SLOTS))]
+
+    @staticmethod
+    def lanes(most: int, after: str = "") -> Steps[list[Lane]]:
+        return [Lane(*row) for row in (yield Query(LANES, {"most": most, "after": after}))]
+
+    @staticmethod
+    def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
+        ((number,),) = yield Query(AHEAD, {"limits": limits, "due_at": due_at, "most": most})
+        return int(number)
+
+    @staticmethod
+    def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
+        free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
+        return free - {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
+
+    def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
+        """Starts held runs whose limits have room."""
+        now = yield from self.lock_turns()
+        lanes = yield from self.lanes(most, me.last_lane)
+        turns = yield from next_turns(self, lanes, {queue for _, queue in me.lanes}, now, most)
+        for name, state in turns.states.items():
+            yield Query("update rota.limits set state = %s where name = %s", [Jsonb(dict(state)), name])
+        rows = []
+        if turns.take:
+            numbers = {"lanes": [lane.limits for lane in turns.take], "numbers": list(turns.take.values())}
+            rows = yield Query(ADMIT, {"member": me.member, **numbers})
+        found = [Dispatch(*row) for row in rows if row[0]]
+        full, again = len(lanes) == MOST_LANES, len(found) < len(rows)
+        me.any_held, me.last_lane = bool(lanes or me.last_lane), lanes[-1].limits if full else ""
+        me.turn_at = time.monotonic() + (0.0 if full or again or len(rows) >= most else turns.wait)
+        if again:  # some runs have to pass their limits again
+            me.any_ready, me.poll_at = True, 0.0
+        return found

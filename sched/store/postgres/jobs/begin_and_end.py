@@ -1,0 +1,348 @@
+"""Statements of workers: begin runs, store how attempts ended, and compare the worker's runs with the store."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import Superseded
+from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import NO_RESULT, Begins, Begun, Death, End, Standing
+from rota.sched.model.limits import JOB
+from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
+from rota.sched.store.postgres.fragments import (
+    DEAD,
+    DEATH,
+    DIED_AGAIN,
+    LIVE_MEMBER,
+    PAST,
+    SAME_RUN,
+    SLOT_NOTE,
+    WAKE_CHANNEL,
+    array,
+    covers,
+    quoted,
+    sparse,
+    tick,
+    with_error,
+)
+from rota.sched.store.postgres.history_days import TODAY_TABLE
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Sequence
+
+
+_KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
+_REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
+
+_FREE = """exists (select from rota.run o where (o.job_id, o.scheduled_for) >= (r.job_id, r.scheduled_for)
+    and (o.job_id, o.scheduled_for) <= (r.job_id, r.scheduled_for) for update skip locked)"""
+"""Locks run `r`, and is false if another transaction has locked it.
+
+A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
+"""
+_MAY_END = f"(%(waits)s or {_FREE})"
+
+BEGIN = f"""
+with {LIVE_MEMBER},
+took as (
+  update rota.run r set state = 'running', owner = me.id, fence = nextval('rota.number'), attempt = r.attempt + 1,
+    begun_at = clock_timestamp(), retry_at = null, ready_at = null, progress = null, unknown_since = null
+  from me cross join {_REFS} with ordinality x(id, tick, dispatch, n)
+  where {SAME_RUN} and r.dispatch = x.dispatch
+    and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
+    and (r.expires_at is null or r.expires_at > clock_timestamp())
+    and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
+    and {_FREE}
+  returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
+    case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
+      else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
+    extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
+    r.policy::text, r.checkpoint::text, r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
+    r.limits is not null
+)
+select me.id, took.* from me left join took on true
+"""
+
+STANDINGS = f"""
+select {_KEY}, r.state, r.dispatch, left(r.handler, 101), r.fence, r.owner, r.cancel_requested,
+  coalesce(case r.state
+    when 'retrying' then extract(epoch from r.retry_at - clock_timestamp())
+    when 'running' then extract(epoch from m.beat_at - clock_timestamp()) + m.lease_s end, 0)::float8,
+  coalesce(r.expires_at <= clock_timestamp() and r.state <> 'running', false)
+from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
+join rota.run r on {SAME_RUN}
+left join rota.member m on m.id = r.owner
+"""
+
+EXPIRE = f"""
+with gone as (
+  delete from rota.run r using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
+  where {SAME_RUN} and r.state <> 'running' and r.expires_at <= clock_timestamp() and {_FREE} returning r.*
+)
+insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
+select {PAST}, clock_timestamp(), 'expired', 'expired: it could not begin within ' || round(extract(epoch from
+  expires_at - due_at), 3)::float8 || ' s of its due time', errors
+from gone returning 1
+"""
+
+# The first worker without the handler stores the time. The count restarts when any worker announces the handler.
+UNKNOWN = f"""
+with x as materialized (
+  select r.job_id as id, r.scheduled_for as tick, r.unknown_since as since,
+    (select max(h.seen_at) from rota.handler h where h.name = r.handler) as seen_at
+  from {_REFS} m(id, tick, dispatch)
+  join rota.run r on {SAME_RUN.replace("x.", "m.")} and r.dispatch = m.dispatch
+  where r.state in ('waiting', 'retrying')
+  for update of r skip locked
+),
+marked as (
+  update rota.run r set unknown_since = clock_timestamp() from x
+  where {SAME_RUN} and x.since is null
+),
+gone as (
+  delete from rota.run r using x where {SAME_RUN}
+    and greatest(x.since, x.seen_at) < clock_timestamp() - make_interval(secs => %(after)s) and x.since is not null
+  returning r.*, 'unknown handler: no worker of queue ' || r.queue || ' has had handler ' || left(r.handler, 101) || ' for '
+    || %(after)s::float8 || ' s' as reason
+),
+died as (
+  insert into rota.dead ({DEAD}, died_at, reason, errors) select {DEAD}, clock_timestamp(), reason, errors from gone
+  {DIED_AGAIN}
+)
+select {DEATH} from gone
+"""
+
+# The statements for ends. Each is fenced: it changes only runs that are running under the given fences. It returns their positions in
+# the batch, and the limits of the runs that have given up their slot.
+
+FINISH = f"""
+with gone as (
+  delete from rota.run r
+  using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[],
+    %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[])
+    with ordinality x(id, tick, xfence, outcome, reason, result, error, n)
+  where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+  returning r.*, x.outcome, x.reason, x.result, x.error, x.n
+),
+past as (
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result)
+  select {PAST}, clock_timestamp(), outcome,
+    case when outcome = 'cancelled' then coalesce(cancel_reason, reason) else reason end, {with_error("errors", "error")}, result
+  from gone where outcome <> 'dead'
+),
+died as (
+  insert into rota.dead ({DEAD}, died_at, reason, errors)
+  select {DEAD}, clock_timestamp(), coalesce(reason, 'failed'),
+    {with_error("errors", "error")}
+  from gone where outcome = 'dead'
+  {DIED_AGAIN}
+)
+select n, limits from gone
+"""
+
+# A run waits for its retry in the store, and its message is no longer valid, if the worker says so or if a limit applies to it.
+RETURN = f"""
+update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
+  state = case x.kind when 'release' then 'waiting' else 'retrying' end, owner = null, fence = null,
+  attempt = r.attempt - case x.kind when 'retry' then 0 else 1 end,
+  errors = {with_error("r.errors", "x.error")},
+  retry_at = case when x.kind <> 'release' then clock_timestamp() + make_interval(secs => x.seconds) end,
+  ready_at = case when x.again then clock_timestamp() + make_interval(secs => x.seconds) end
+from (
+  select y.*, y.redispatch or (y.kind <> 'release' and exists (
+    select from rota.run r join rota.limits l on {covers("r")} where {SAME_RUN.replace("x.", "y.")})) as again
+  from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(errors)s::jsonb[],
+    %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
+where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+  and not r.cancel_requested
+returning x.n, r.limits
+"""
+
+KEEP = f"""
+update rota.run r set
+  checkpoint = case x.kind when 'checkpoint' then x.value else r.checkpoint end,
+  progress = case x.kind when 'progress' then x.value || jsonb_build_object('at', {tick("clock_timestamp()")}) else r.progress end
+from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(results)s::jsonb[])
+  with ordinality x(id, tick, xfence, kind, value, n)
+where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
+"""
+
+PARDON = f"""
+update rota.run r set losses = r.losses - 1
+from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[]) x(id, tick, xfence)
+where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
+"""
+
+# This updates only today's table, because older days may have been exported already. Repeating it adds no second error.
+APPEND = f"""
+update TODAY h set reason = coalesce(h.reason, x.reason),
+  result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
+  errors = {with_error("h.errors", "x.error")}
+from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
+  %(errors)s::jsonb[]) x(id, tick, xfence, reason, result, error)
+where h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence and h.outcome = 'succeeded'
+  and (h.reason is null and x.reason is not null or h.result = '{NO_RESULT}' or h.result is null and x.result <> '{NO_RESULT}'
+    or x.error is not null and not coalesce(h.errors @> '[{{"after_commit": true}}]', false))
+"""
+
+_STATEMENTS = {
+    **dict.fromkeys(("succeeded", "dead", "cancelled"), FINISH),
+    **dict.fromkeys(("retry", "snooze", "release"), RETURN),
+    **dict.fromkeys(("checkpoint", "progress"), KEEP),
+    "completed": APPEND,
+    "pardon": PARDON,
+}
+
+OWNED = f"""
+select {_KEY}, r.fence, r.attempt, r.cancel_requested
+from rota.run r, unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
+where {SAME_RUN} and r.owner = %(member)s and r.state = 'running'
+"""
+
+
+class WorkingStatements:
+    """From begin to end. Each statement commits on its own, and the work may stop after any of them."""
+
+    @transaction(pinned=True, single=True)
+    def begin(
+        self,
+        member: int,
+        refs: Sequence[tuple[RunKey, int]],
+        handlers: Collection[str] | None = None,
+        unknown_after: float = 3600.0,
+    ) -> Steps[Begins]:
+        """Begins runs that are waiting, or whose retry is due, under the given dispatch numbers.
+
+        `refs` are (key, dispatch number), with each key once. `handlers` restricts the runs to these handlers. If no worker has
+        had a run's handler for `unknown_after` seconds, the run is dead. Raises Superseded if the worker is not a live member.
+        """
+        refs = sorted(refs)
+        rows = yield Query(
+            BEGIN, {"member": member, **_refs(refs), "handlers": None if handlers is None else quoted(handlers)}
+        )
+        if not rows:
+            raise Superseded(f"worker {member} was declared dead and cannot begin runs")
+        begun = [Begun(refs[row[1] - 1][0], *row[2:]) for row in rows if row[1] is not None]
+        if len(begun) == len(refs):
+            return Begins(begun, {})
+        taken = {b.key for b in begun}
+        return (yield from _refuse(begun, [ref for ref in refs if ref[0] not in taken], handlers, unknown_after))
+
+    @transaction(pinned=True, single=True)
+    def settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
+        """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
+        return (yield from _settle(ends))
+
+    @transaction(pinned=True, single=True, again=True)
+    def compare(
+        self,
+        member: int,
+        held: Collection[tuple[RunKey, int]],
+        doubtful: Collection[RunKey] = (),
+        progress: Sequence[End] = (),
+    ) -> Steps[set[tuple[RunKey, int]]]:
+        """Compares the worker's runs with the store's. `held` are the runs that the worker executes, as (key, fence).
+
+        The `doubtful` runs come from a `begin` whose response was lost. If the store gave them to the worker, they become ready
+        again without spending an attempt. Also stores `progress`, and returns the held runs that should be cancelled.
+        """
+        keys = sorted({*doubtful, *(key for key, _ in held)})
+        rows = yield Query(OWNED, {"member": member, **_keys(keys)})
+        owned = {(RunKey(job_id, at), fence): rest for job_id, at, fence, *rest in rows}
+        yield from _settle([*(unknown_to_worker(*run, *owned[run]) for run in owned if run not in held), *progress])
+        return {run for run, (_, cancel) in owned.items() if cancel and run in held}
+
+
+def _refuse(
+    begun: list[Begun], refs: list[tuple[RunKey, int]], handlers: Collection[str] | None, unknown_after: float
+) -> Steps[Begins]:
+    """Finds the current state of runs that did not begin, and ends those that never will."""
+    refused, late = yield from _standings([key for key, _ in refs])
+    expired = (yield Query(EXPIRE, _keys(late))) if late else []
+    refused |= dict.fromkeys(late, Standing(None))
+    refused |= {
+        key: refused[key]._replace(locked=True) for key, dispatch in refs if _could_begin(refused[key], dispatch)
+    }
+    unknown = [ref for ref in refs if handlers is not None and _is_unknown(refused[ref[0]], handlers)]
+    rows = (yield Query(UNKNOWN, {**_refs(unknown), "after": unknown_after})) if unknown else []
+    deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in rows]
+    pause = pause_without_handler(unknown_after)
+    refused |= {key: refused[key]._replace(seconds=max(pause, refused[key].seconds)) for key, _ in unknown}
+    refused |= {death.key: Standing(None) for death in deaths}
+    return Begins(begun, refused, len(expired), deaths)
+
+
+def _could_begin(run: Standing, dispatch: int) -> bool:
+    return run.state == "waiting" and run.dispatch == dispatch
+
+
+def _could_end(run: Standing, end: End) -> bool:
+    stopped = run.cancel_requested and _STATEMENTS[end.kind] is RETURN
+    return run.state == "running" and run.fence == end.fence and not stopped
+
+
+def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
+    return run.state in {"waiting", "retrying"} and run.handler not in handlers
+
+
+def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
+    batches: defaultdict[str, list[End]] = defaultdict(list)
+    for end in sorted(ends, key=lambda end: end.key):  # the order in which rows are locked
+        batches[_STATEMENTS[end.kind]].append(end)
+    yield from _append([end for end in batches.pop(APPEND, ()) if any(end[3:6])])
+    if pardons := batches.pop(PARDON, None):
+        yield Query(PARDON, _ends(pardons))
+    missing: dict[RunKey, End] = {}
+    # FINISH comes last. If a deadlock repeats another statement, no run has already ended without the worker's knowledge.
+    for statement in sorted(batches, key=lambda each: each is FINISH):
+        batch = batches[statement]
+        rows = yield Query(statement, _ends(batch))
+        if len(rows) < len(batch):
+            stored = {batch[row[0] - 1].key for row in rows}
+            missing |= {end.key: end for end in batch if end.key not in stored}
+        limits = "".join(each or "" for _, each in rows)
+        if JOB in limits:  # a schedule may wait for this
+            yield Query(f"notify {WAKE_CHANNEL}")
+        elif limits:
+            yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
+    refused = (yield from _standings(sorted(missing)))[0] if missing else {}
+    return {key: run._replace(locked=_could_end(run, missing[key])) for key, run in refused.items()}
+
+
+def _append(late: list[End]) -> Steps[None]:
+    if late:
+        ((table,),) = yield Query(TODAY_TABLE)
+        if table:
+            yield Query(APPEND.replace("TODAY", table), _ends(late))
+
+
+def _standings(keys: list[RunKey]) -> Steps[tuple[dict[RunKey, Standing], list[RunKey]]]:
+    """The current state of runs, and the runs that are too late to begin."""
+    rows = yield Query(STANDINGS, _keys(keys))
+    found = {RunKey(*row[:2]): Standing(*row[2:-1]) for row in rows}
+    return {key: found.get(key, Standing(None)) for key in keys}, [RunKey(*row[:2]) for row in rows if row[-1]]
+
+
+def _keys(keys: Collection[RunKey]) -> dict[str, Any]:
+    return {"ids": array([key.job_id for key in keys]), "ticks": array([key.scheduled_for for key in keys])}
+
+
+def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
+    return {**_keys([key for key, _ in refs]), "dispatches": array([dispatch for _, dispatch in refs])}
+
+
+def _ends(ends: Sequence[End]) -> dict[str, Any]:
+    keys, fences, kinds, reasons, results, errors, seconds, redispatch, _, waits = zip(*ends, strict=True)
+    return {
+        **_keys(keys),
+        "fences": array(fences),
+        "kinds": array(kinds),
+        "reasons": sparse(reasons),
+        "results": sparse(results),
+        "errors": sparse(errors),
+        "seconds": array(seconds),
+        "redispatch": array(redispatch),
+        "waits": any(waits),
+    }

@@ -1,0 +1,131 @@
+"""Statements for users' changes to stored jobs and queues (`sched/store/common/changes.py`). All times come from the store's clock."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from psycopg.types.json import Jsonb
+from rota.sched.base.storable import for_jsonb
+from rota.sched.store.common.changes import Paused, StoredJob
+from rota.sched.store.postgres.fragments import ASLEEP_UNTIL, WAKE_CHANNEL, late, tick
+from rota.sched.store.postgres.jobs.access import may, rights_of
+from rota.sched.store.postgres.jobs.fire_schedules import ADVANCE, arrays, cancel_replaced
+from rota.sched.store.postgres.jobs.submit import SubmissionStatements
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+    from rota.sched.model.access import Sender
+    from rota.sched.model.planning import TickPlan
+
+# This waits for a claim that has locked the row. Later claims skip the row.
+LOCK = f"""
+select zone_data, handler, queue, tenant, args, schedule, policy, name, version, coalesce(changes, '[]'), created_at,
+  scheduled_for, next_run_at, paused, paused_by, runs_left, missed
+from rota.job where id = %(id)s and {may("job")} for update
+"""
+# This runs after LOCK, so it sees the runs of a claim that LOCK waited for. Its time is the time of the change.
+STANDING = """
+select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
+"""
+
+# Claims read a queue from its low watermark on, so a job that changes its queue is due now at the earliest.
+REDEFINE = """
+update rota.job set queue = %(queue)s, args = %(args)s::jsonb, schedule = %(schedule)s, policy = %(policy)s, version = %(version)s,
+  request = case when name is not null then %(request)s end, scheduled_for = %(scheduled_for)s,
+  next_run_at = greatest(%(next_run_at)s, case when queue <> %(queue)s then clock_timestamp() end),
+  zone_data = %(zone_data)s, runs_left = %(runs_left)s, held = false, paused = paused and paused_by is not null,
+  paused_reason = case when paused_by is not null then paused_reason end
+where id = %(id)s
+"""
+
+NOTE = """
+update rota.job set changes = case when jsonb_array_length(changes) >= %(kept)s then changes - 0
+  else coalesce(changes, '[]') end || jsonb_build_array(%(note)s::jsonb)
+where id = %(id)s
+"""
+
+# Only schedulers publish. They give a run its dispatch number at `ready_at`, if its limits have room then.
+READY = """
+update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
+from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
+where r.job_id = %(id)s and r.scheduled_for = x.tick and r.state in ('waiting', 'held')
+"""
+
+EXTRA = """
+insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, tenant, submitter, args, policy, due_at, claimed_at,
+  ready_at, expires_at)
+select id, %(at)s, part, 'waiting', 0, queue, handler, tenant, submitter, args, policy, %(at)s, %(at)s, %(at)s,
+  %(at)s + make_interval(secs => (policy ->> 'expires')::float8)
+from rota.job where id = %(id)s
+"""
+
+# Like a submit, this wakes only schedulers that would sleep too long. It also reports late jobs, because claims skipped them
+# while their rows were locked.
+_LATE = "j.next_run_at < clock_timestamp() - interval '1 s'"
+WAKE = f"""
+select count(pg_notify('{WAKE_CHANNEL}', {late("j.next_run_at", _LATE)})) from rota.job j
+where j.id = %(id)s and (%(at_once)s or j.next_run_at < {ASLEEP_UNTIL} or (not j.paused and {_LATE}))
+"""
+
+LOCK_PAUSE = f"""
+select clock_timestamp(), paused, paused_by, {tick("paused_at")}, paused_reason from rota.{{table}} where {{key}} = %(id)s for update
+"""
+WRITE_PAUSE = """
+update rota.{table} set paused = %(paused)s, paused_by = %(by)s, paused_at = %(at)s, paused_reason = %(reason)s{due}
+where {key} = %(id)s
+"""
+# A tick that became late during the pause is due now: claims do not read older times, and `expires` should count from here.
+_DUE = ", next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end"
+JOB = {"table": "job", "key": "id", "due": _DUE}
+QUEUE = {"table": "queue", "key": "name", "due": ""}
+
+
+class ChangingStatements(SubmissionStatements):
+    """Users' changes to jobs, runs and queues."""
+
+    @staticmethod
+    def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+        rows = yield Query(LOCK, {"id": job_id, **rights_of(sender)})
+        if not rows:
+            return None
+        (standing,) = yield Query(STANDING, {"id": job_id})
+        return StoredJob(*standing, *rows[0])
+
+    @staticmethod
+    def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+        yield Query("insert into rota.queue (name) values (%s) on conflict do nothing", [columns["queue"]])
+        as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
+        yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "args": for_jsonb(columns["args"])})
+
+    @staticmethod
+    def settle_ticks(job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+        yield from cancel_replaced(plan)
+        yield Query(ADVANCE, {"member": None, **arrays(plan)})
+        if ready:
+            yield Query(READY, {"id": job_id, "ticks": list(ready), "ats": list(ready.values())})
+
+    @staticmethod
+    def add_run(job_id: str, at: datetime) -> Steps[None]:
+        yield Query(EXTRA, {"id": job_id, "at": at})
+
+    @staticmethod
+    def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
+        yield Query(NOTE, {"id": job_id, "note": Jsonb(entry), "kept": kept})
+
+    @staticmethod
+    def wake(job_id: str, *, at_once: bool) -> Steps[None]:
+        yield Query(WAKE, {"id": job_id, "at_once": at_once})
+
+    @staticmethod
+    def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
+        rows = yield Query(LOCK_PAUSE.format(**(QUEUE if queue else JOB)), {"id": name})
+        return (rows[0][0], Paused(*rows[0][1:])) if rows else None
+
+    @staticmethod
+    def write_pause(name: str, state: Paused, *, queue: bool) -> Steps[None]:
+        yield Query(WRITE_PAUSE.format(**(QUEUE if queue else JOB)), {"id": name, **state._asdict()})
+        if queue and not state.paused:
+            yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")

@@ -1,0 +1,391 @@
+"""A scheduler's claims: one-off jobs that are due, and runs that are ready to be published again.
+
+`claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due next.
+CLAIM turns due jobs into runs. READY gives new dispatch numbers to redriven runs, retries and runs that lost their worker. Both
+hold runs that have limits. `fire` starts them (admission.py).
+
+When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for a job
+that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before the scheduler
+updates it. The next poll, at most a second later, finds such a job.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import Superseded
+from rota.sched.base.ids import NAME, partition_of
+from rota.sched.model.attempts import Dispatch
+from rota.sched.store.postgres.fragments import (
+    HELD,
+    LIVE_MEMBER,
+    MAX_PAUSE,
+    SAME_JOB,
+    SAME_RUN,
+    alone,
+    array,
+    gates,
+    quoted,
+    tick,
+)
+from rota.sched.store.postgres.jobs.lanes import START, TRAIL, LaneBook, Walk, share
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.values import Claimed
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    from rota.sched.store.postgres.jobs.lanes import Lane
+
+POLL_SECONDS, POLL_SHARE = 1.0, 0.05
+"""The usual time between polls. With thousands of lanes, polls may take up to a twentieth of the scheduler's time."""
+QUIET_SECONDS = 10.0
+"""If nothing has happened for this long, and nothing is due within this time, polls come only every MAX_PAUSE seconds."""
+DEEP_SECONDS, DEEP = 5.0, timedelta(seconds=20)
+"""Polls start at the watermarks of claims. Every five seconds, one starts 20 s earlier to find submits that committed late."""
+WHOLE_SECONDS, WHOLE_SHARE = 60.0, 0.001
+"""Every minute, a poll reads all lanes from the start to find rows that were changed by hand. Slow polls do so less often."""
+DEAF_SECONDS = 5.0
+"""Replaces WHOLE_SECONDS while notifications do not arrive."""
+LONG_AGO = 86_400.0
+"""If a schedule has been due for longer than this many seconds, schedules are read from the start."""
+LOCKED_SECONDS = 0.02
+"""The pause before the next claim if other sessions have locked all due rows. It doubles up to POLL_SECONDS."""
+
+DISPATCH = f"dispatch, job_id::text, {tick('scheduled_for')}, queue, left(handler, 100), left(tenant, 100)"
+
+
+def expires(due: str) -> str:
+    """SQL for the time after which a run may not begin, from its job's policy."""
+    return f"{due} + make_interval(secs => (policy ->> 'expires')::float8)"
+
+
+_LANES = "unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestamptz[])"
+
+_SINCE = "case when {0} <= now() then greatest({0}, '0001-01-02') end"
+"""SQL for the time when a lane's first row became due, or null if it is not due. Python's dates start in year 1."""
+
+_SOON = "(select now() + interval '1 min')"
+"""SQL for the end of the time that a poll reads. Without an end, Postgres compares a whole index page in each lane."""
+
+POLL = f"""
+with me as materialized (select id from rota.member where id = %(member)s and state = 'live'),
+head as materialized (
+  select lane.part, lane.queue, j.at as due, r.at as ready
+  from unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestamptz[], %(ready_lows)s::timestamptz[])
+    lane(part, queue, low, ready_low)
+  left join lateral (
+    select j.next_run_at as at from rota.job j
+    where j.part = lane.part and j.queue = lane.queue and j.next_run_at < {_SOON}
+      and j.schedule is null and not j.paused and j.next_run_at >= lane.low
+    order by j.next_run_at limit 1) j on true
+  left join lateral (
+    select r.ready_at as at from rota.run r
+    where r.part = lane.part and r.queue = lane.queue and r.ready_at < {_SOON} and r.ready_at >= lane.ready_low
+    order by r.ready_at limit 1) r on true
+),
+schedule as materialized (
+  select min(j.at) as at from unnest(%(names)s::text[], %(schedule_lows)s::timestamptz[]) lane(queue, low) cross join lateral (
+    select j.next_run_at as at from rota.job j
+    where j.queue = lane.queue and j.schedule is not null and not (j.paused or j.held) and j.part = any(%(mine)s::smallint[])
+      and j.next_run_at >= lane.low
+    order by j.next_run_at limit 1) j
+),
+next as materialized (select least(min(due), min(ready), (select at from schedule), {HELD}) as at from head),
+promised as (
+  update rota.member m set wakes_at = case when %(asleep)s then next.at end
+  from me, next where m.id = me.id and m.wakes_at is distinct from case when %(asleep)s then next.at end
+)
+select now(), extract(epoch from next.at - clock_timestamp())::float8,
+  extract(epoch from (select at from schedule) - clock_timestamp())::float8,
+  exists (select from rota.run where ready_at = {HELD}),
+  exists (
+    select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
+      and not exists (select from rota.run r where r.job_id = j.id)),
+  (select json_agg(json_build_array(part, queue, {_SINCE.format("due")}, {_SINCE.format("ready")}))
+   from head where least(due, ready) <= now()),
+  (select json_object_agg(name, cap) from rota.queue where not paused),
+  array(select id from rota.member where kind = 'scheduler' and state = 'live'),
+  exists (select from rota.member where state = 'live' and stats -> 'running' > '0')
+from me, next
+"""
+
+# The index job_due serves each lane, and no lane is read beyond its limit.
+CLAIM = f"""
+with {LIVE_MEMBER},
+due as materialized (
+  select d.id from me cross join {_LANES} lane(part, queue, low) cross join lateral (
+    select j.id from rota.job j
+    where j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused
+      and j.next_run_at >= lane.low and j.next_run_at <= now()
+    order by j.next_run_at limit %(per_lane)s for update skip locked) d
+  limit %(limit)s
+),
+gone as (
+  delete from rota.job j using due x where {SAME_JOB}
+  returning j.id, scheduled_for, part, queue, handler, tenant, submitter, args, policy, next_run_at
+),
+live as (
+  insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, queue, handler, tenant, submitter, args, policy,
+    due_at, claimed_at, expires_at, limits, ready_at)
+  select id, scheduled_for, part, case when limits is null then 'waiting' else 'held' end,
+    case when limits is null then nextval('rota.number') else 0 end, %(member)s, queue, handler, tenant, submitter, args, policy,
+    next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null then {HELD} end
+  from (select *, {gates("gone", "id", "false")} as limits from gone offset 0) x
+  on conflict do nothing
+  returning due_at, dispatch, job_id, scheduled_for, queue, handler, tenant
+)
+select now(), due_at, {DISPATCH} from me left join live on true
+"""
+
+READY = f"""
+with {LIVE_MEMBER},
+ready as materialized (
+  select r.* from me cross join {_LANES} lane(part, queue, low) cross join lateral (
+    select job_id as id, scheduled_for as tick, ready_at, queue, handler, tenant, args from rota.run r
+    where r.part = lane.part and r.queue = lane.queue and r.ready_at >= lane.low and r.ready_at <= now()
+      and r.state in ('waiting', 'retrying')
+    order by r.ready_at limit %(per_lane)s for update skip locked) r
+  limit %(limit)s
+),
+turn as materialized (
+  select ready.*, {gates("ready", "id", alone("ready"))} as limits from ready
+),
+given as (
+  update rota.run r set state = case when x.limits is null then 'waiting' else 'held' end,
+    dispatch = case when x.limits is null then nextval('rota.number') else 0 end, scheduler = %(member)s, fence = null,
+    owner = null, retry_at = null, ready_at = case when x.limits is not null then {HELD} end, dispatched_at = clock_timestamp(),
+    limits = x.limits
+  from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
+)
+select now(), was_ready, {DISPATCH} from me left join given on true
+"""
+
+
+@dataclass
+class SchedulerState:
+    """The store's memory of a scheduler between claims. `*_at` are times of the monotonic clock."""
+
+    member: int
+    parts: Sequence[int] = ()
+    queues: Mapping[str, int] = field(default_factory=dict)
+    """Queues that are not paused, with their caps."""
+    lanes: list[Lane] = field(default_factory=list)
+    due: LaneBook = field(default_factory=LaneBook)
+    ready: LaneBook = field(default_factory=LaneBook)
+    schedules: LaneBook = field(default_factory=LaneBook)
+    """Schedules are few, so each queue is one lane."""
+    idle: bool = True
+    """Whether the last claim found nothing."""
+    moved: bool = False
+    """Whether the current claim has found something."""
+    any_ready: bool = False
+    any_held: bool = False
+    any_free: bool = False
+    """Whether a schedule can continue, because its runs have ended."""
+    turn_at: float = 0.0
+    """The time when held runs may start next."""
+    last_lane: str = ""
+    """The next look at held runs starts after this lane."""
+    poll_at: float = 0.0
+    deep_at: float = 0.0
+    whole_at: float = 0.0
+    quiet_at: float = 0.0
+    """The time from which polls may slow down. 0 if something has happened since the last poll."""
+    fire_at: float = math.inf
+    """The time when the next schedule is due."""
+    pause: float = LOCKED_SECONDS
+    latest: datetime = START
+    """The store's time at the last poll."""
+    taken: list[Dispatch] = field(default_factory=list)
+    """The runs that the current claim has taken so far. They are committed, even if a deadlock repeats the claim."""
+
+    def set_lanes(self, closed: Collection[str]) -> bool:
+        """Uses the queues that are not closed, in this scheduler's partitions. Returns whether there is a new lane.
+
+        Skips queues whose names the broker would refuse. Such a name can only come from a direct insert.
+        """
+        names = [name for name in self.queues if name not in closed and NAME.fullmatch(name)]
+        lanes = [(part, name) for part in self.parts for name in names]
+        if lanes == self.lanes:
+            return False
+        new = not set(lanes) <= set(self.lanes)
+        self.lanes, self.quiet_at = lanes, 0.0
+        self.due.set(lanes)
+        self.ready.set(lanes)
+        self.schedules.set([(0, name) for name in names])
+        if new:  # another scheduler may have left schedules behind that were due long ago
+            self.schedules.lower(START)
+        return new
+
+    def lower(self, at: datetime) -> None:
+        """Makes the next claim poll, because something that was due at `at` has just been committed."""
+        self.poll_at = self.turn_at = 0.0
+        for book in (self.due, self.ready, self.schedules):
+            book.lower(at)
+
+    @property
+    def firing(self) -> bool:
+        """Whether schedules are due or held runs may start."""
+        return self.advancing or self.admitting
+
+    @property
+    def advancing(self) -> bool:
+        """Whether schedules are due or can continue."""
+        return self.any_free or time.monotonic() >= self.fire_at
+
+    @property
+    def admitting(self) -> bool:
+        """Whether held runs may start."""
+        return self.any_held and time.monotonic() >= self.turn_at
+
+    @property
+    def quiet(self) -> bool:
+        """Whether nothing has happened for QUIET_SECONDS."""
+        return 0 < self.quiet_at <= time.monotonic()
+
+    @property
+    def leads(self) -> bool:
+        """Whether this scheduler reacts to free slots at once. The others look at held runs once a second."""
+        return 0 in self.parts
+
+
+class SchedulingStatements:
+    """Claims. The store's clock decides what is due."""
+
+    listening = False
+    """Whether notifications arrive."""
+
+    def __init__(self) -> None:
+        self.schedulers: dict[int, SchedulerState] = {}
+        """The state of each scheduler by member id. Only tests have more than one."""
+
+    def scheduler(self, member: int) -> SchedulerState:
+        """The state of a scheduler."""
+        return self.schedulers.setdefault(member, SchedulerState(member))
+
+    @transaction(pinned=True, single=True)
+    def claim(self, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
+        """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Takes at most `limit` in total.
+
+        Raises Superseded if the member is not live. If the response is lost, the claim may have committed. The scheduler must
+        then join under a new id, and a sweep has the runs published.
+        """
+        me, polled, busy = self.scheduler(member), False, True
+        me.set_lanes(closed)
+        if me.admitting and me.idle and time.monotonic() < me.poll_at:
+            return Claimed([], 0.0, firing=True, queues=None)  # a slot has become free, and nothing else has happened
+        if me.idle or time.monotonic() >= me.poll_at:
+            wait, busy = yield from _poll(me, closed, deaf=not self.listening)
+            polled = True
+        if busy and limit:
+            yield from _take(me, limit)
+        dispatches, me.taken = me.taken, []
+        announced = me.idle  # only the poll of an idle scheduler sets `wakes_at`
+        me.idle, me.moved = not me.moved, False
+        if not me.idle:
+            me.pause, me.quiet_at = LOCKED_SECONDS, 0.0
+        if not me.idle or me.firing or not announced:
+            wait = 0.0
+        elif busy:  # the poll found due rows, so other sessions must have locked them
+            wait, me.pause = me.pause, min(POLL_SECONDS, me.pause * 2)
+        return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.quiet)
+
+
+def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[tuple[float, bool]]:
+    """Finds due rows and live schedulers. Returns the seconds until the next poll, and whether there is something to claim."""
+    began = time.monotonic()
+    whole = began >= me.whole_at
+    latest = START if whole else me.latest - DEEP if began >= me.deep_at else None
+    names = me.schedules.walk(latest)
+    params = {
+        "member": me.member,
+        "asleep": me.idle,
+        "mine": array(me.parts),
+        **_lanes(Walk(*_columns(tuple(me.lanes)), me.due.lows(me.lanes, latest))),
+        "ready_lows": _times(me.ready.lows(me.lanes, latest)),
+        "names": quoted(names.queues),
+        "schedule_lows": _times(names.lows),
+    }
+    rows = yield Query(POLL, params)
+    if not rows:
+        raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
+    ((me.latest, next_s, schedule_s, me.any_held, me.any_free, due, queues, schedulers, running),) = rows
+    ended = time.monotonic()
+    took = ended - began
+    if not me.quiet_at or deaf or closed or running or me.any_held or next_s < QUIET_SECONDS:
+        me.quiet_at = ended + QUIET_SECONDS
+    me.poll_at = ended + (MAX_PAUSE if me.quiet else min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE)))
+    me.deep_at = ended + DEEP_SECONDS if latest is not None else me.deep_at
+    if whole:
+        me.whole_at = ended + max(DEAF_SECONDS if deaf else WHOLE_SECONDS, took / WHOLE_SHARE)
+    me.fire_at = math.inf if schedule_s is None else ended + schedule_s
+    me.due.polled({(part, queue) for part, queue, since, _ in due or () if since}, me.latest)
+    me.ready.polled({(part, queue) for part, queue, _, since in due or () if since}, me.latest)
+    if schedule_s is None or schedule_s > 0:
+        me.schedules.polled((), me.latest)
+    else:
+        late = me.latest + timedelta(seconds=schedule_s) - TRAIL if schedule_s > -LONG_AGO else START
+        for queue in names.queues:
+            me.schedules.lower(late, (0, queue))
+    for part, queue, job_since, ready_since in due or ():
+        if job_since is not None:
+            me.due.lower(datetime.fromisoformat(job_since), (part, queue))
+        if ready_since is not None:
+            me.ready.lower(datetime.fromisoformat(ready_since), (part, queue))
+            me.any_ready = True
+    me.queues, me.parts = queues or {}, share(me.member, schedulers)
+    if me.set_lanes(closed):  # the new lanes have not been read yet
+        return (yield from _poll(me, closed, deaf=deaf))
+    turn_s = me.turn_at - ended if me.any_held else math.inf
+    return max(0.0, min(next_s, turn_s, me.poll_at - ended)), bool(due)
+
+
+def _take(me: SchedulerState, limit: int) -> Steps[None]:
+    """Takes due jobs, and ready runs if a poll has found any."""
+    yield from _walk(me, me.due, CLAIM, limit)
+    if me.any_ready and len(me.taken) < limit:
+        yield from _walk(me, me.ready, READY, limit - len(me.taken))
+        me.any_ready = len(me.taken) >= limit
+
+
+def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int) -> Steps[None]:
+    walk = book.walk()
+    if not walk.parts:
+        return
+    per_lane = max(16, limit // 8)
+    rows = yield Query(statement, {"member": me.member, "limit": limit, "per_lane": per_lane, **_lanes(walk)})
+    if not rows:
+        raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
+    now = rows[0][0]
+    taken = [row for row in rows if row[1] is not None]
+    book.walked(walk, [((partition_of(row[3]), row[5]), row[1]) for row in taken], now, limit, per_lane)
+    me.moved = me.moved or bool(taken)
+    me.taken += [Dispatch(*row[2:]) for row in taken if row[2]]
+    if any(not row[2] for row in taken):
+        me.any_held, me.turn_at = True, 0.0
+
+
+def _lanes(walk: Walk) -> dict[str, str]:
+    return {**_names(walk.parts, walk.queues), "lows": _times(walk.lows)}
+
+
+@lru_cache(maxsize=8)  # an idle scheduler repeats a few short lists, a busy one repeats long ones
+def _names(parts: tuple[int, ...], queues: tuple[str, ...]) -> dict[str, str]:
+    return {"parts": array(parts), "queues": quoted(queues)}
+
+
+@lru_cache(maxsize=2)
+def _columns(lanes: tuple[Lane, ...]) -> tuple[tuple[int, ...], tuple[str, ...]]:
+    return tuple(part for part, _ in lanes), tuple(queue for _, queue in lanes)
+
+
+def _times(lows: Sequence[datetime]) -> str:
+    """Low watermarks as an array parameter. Most are equal, so each is formatted once. START becomes `-infinity`."""
+    texts = {low: low.isoformat() if low > START else "-infinity" for low in set(lows)}
+    return array(map(texts.__getitem__, lows))

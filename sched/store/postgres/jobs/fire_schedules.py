@@ -1,0 +1,193 @@
+"""Due schedules: their ticks become runs or are skipped.
+
+Under some overlap policies, a schedule has to wait until its previous run has ended. It is then `held`, and no claim reads it. When a run
+with limits ends, the schedulers are notified. Polls find anything else within a second.
+
+A job's row stays locked while its ticks are planned, so two schedulers never plan the same tick. ALIVE_JOBS is a separate statement after
+the lock, so that its snapshot includes the work of the previous lock holder.
+"""
+
+from __future__ import annotations
+
+import time
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import Superseded
+from rota.sched.model.attempts import Dispatch
+from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
+from rota.sched.store.postgres.fragments import (
+    ALONE,
+    HELD,
+    LIVE_MEMBER,
+    REMEMBER,
+    SAME_JOB,
+    array,
+    gates,
+    only_alone,
+    quoted,
+    tick,
+)
+from rota.sched.store.postgres.jobs.admission import TurnStatements
+from rota.sched.store.postgres.jobs.claim import DISPATCH, POLL_SECONDS, SchedulingStatements, expires
+from rota.sched.store.postgres.jobs.submit import CANCEL_RUNS
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.values import Fired
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from rota.sched.store.postgres.jobs.claim import SchedulerState
+    from rota.sched.store.postgres.jobs.lanes import Lane, Walk
+
+_DUE = f"""j.queue, j.next_run_at, j.held, j.id::text, {tick("j.scheduled_for")}, j.schedule::text, j.runs_left, j.missed,
+    j.zone_data, j.ahead"""
+FIRE = f"""
+with {LIVE_MEMBER}
+select now(), due.* from me left join (
+  select {_DUE}
+  from unnest(%(queues)s::text[], %(lows)s::timestamptz[]) lane(queue, low) cross join lateral (
+    select * from rota.job j
+    where j.queue = lane.queue and j.schedule is not null and not (j.paused or j.held) and j.part = any(%(parts)s::smallint[])
+      and j.next_run_at >= lane.low and j.next_run_at <= now()
+    order by j.next_run_at limit %(limit)s for update skip locked) j
+  limit %(limit)s) due on true
+"""
+FREE = f"""
+select {_DUE} from rota.job j
+where j.held and not j.paused and j.queue = any(%(queues)s::text[]) and j.part = any(%(parts)s::smallint[])
+  and not exists (select from rota.run r where r.job_id = j.id)
+limit %(limit)s for update skip locked
+"""
+
+ALIVE_JOBS = "select job_id::text, count(*)::int from rota.run where job_id = any(%(ids)s::uuid[]) group by 1"
+
+# Applies the plans for due schedules: moves cursors forward, and turns ticks into runs or rows of history.
+ADVANCE = f"""
+with fired as (
+  insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, queue, handler, tenant, submitter, args, policy,
+    due_at, claimed_at, expires_at, catchup, missed, ready_at, limits)
+  select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') else 0 end,
+    %(member)s::bigint, queue, handler, tenant, submitter, args, policy, due_at, now(), {expires("due_at")}, catchup, n_missed,
+    case when not free then {HELD} end, limits
+  from (
+    select y.*, {only_alone("limits")} and not waits as free from (
+      select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.n, {gates("j", "j.id", ALONE)} as limits,
+        case when x.at = j.scheduled_for then j.next_run_at else x.at end as due_at
+      from unnest(%(fire_ids)s::uuid[], %(fire_at)s::timestamptz[], %(fire_catchup)s::boolean[], %(fire_missed)s::int[],
+        %(fire_waits)s::boolean[]) with ordinality x(id, at, catchup, missed, waits, n)
+      join rota.job j on {SAME_JOB} offset 0) y) z
+  order by n
+  on conflict do nothing
+  returning *
+),
+skipped as (
+  insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, queue, handler, tenant, submitter, args, attempt,
+    losses, due_at)
+  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, j.queue, j.handler, j.tenant, j.submitter, j.args, 0, 0, x.at
+  from unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_reasons)s::text[]) x(id, at, reason)
+  join rota.job j on {SAME_JOB}
+),
+moved as (
+  update rota.job j set scheduled_for = x.next, next_run_at = x.due, runs_left = j.runs_left - x.runs, missed = x.missed,
+    zone_data = x.zone_data, held = false
+  from unnest(%(move_ids)s::uuid[], %(move_next)s::timestamptz[], %(move_due)s::timestamptz[], %(move_runs)s::int[],
+    %(move_missed)s::int[], %(move_zone_data)s::text[]) x(id, next, due, runs, missed, zone_data)
+  where {SAME_JOB}
+),
+gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning id, name),
+remembered as ({REMEMBER}),
+held as (
+  update rota.job set held = true where id = any(%(held_ids)s::uuid[])
+),
+broken as (
+  update rota.job j set paused = true, held = false, paused_reason = x.reason
+  from unnest(%(broken_ids)s::uuid[], %(broken_reasons)s::text[]) x(id, reason)
+  where {SAME_JOB}
+)
+select {DISPATCH} from fired where state = 'waiting'
+"""
+
+
+class FiringStatements(TurnStatements, SchedulingStatements):
+    """Claims of schedules, and starts of held runs."""
+
+    @transaction(pinned=True)
+    def fire(self, member: int, limit: int) -> Steps[Fired]:
+        """Starts held runs whose limits have room, and advances up to `limit` due schedules.
+
+        Raises Superseded if the member is not live. If the response is lost, the scheduler must join under a new id, as for
+        `claim`.
+        """
+        me = self.scheduler(member)
+        admitted = (yield from self.admit(me, limit)) if me.any_held else []
+        if not me.advancing:
+            return Fired(sorted(admitted), [], 0, 0)
+        walk = me.schedules.walk()
+        plan, due = yield from _due(me, walk, limit)
+        cancelled, fired = 0, []
+        if due is not None:
+            cancelled = yield from cancel_replaced(plan)
+            fired = yield Query(ADVANCE, {"member": member, **arrays(plan)})
+        # Update the state last: after a deadlock, everything above runs again.
+        me.schedules.walked(walk, due or [], plan.now, limit, limit)
+        me.any_free, me.poll_at = False, 0.0
+        if due is None and me.fire_at <= time.monotonic():  # other sessions have locked all due rows
+            me.poll_at = me.fire_at = time.monotonic() + POLL_SECONDS
+        dispatches = [*admitted, *(Dispatch(*row) for row in fired)]
+        return Fired(sorted(dispatches), plan.broken, len(plan.skipped), cancelled)
+
+
+def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
+    """Locks due schedules and plans their ticks.
+
+    Returns the plan, and the lane and due time of each schedule that was due. None if there was no schedule to advance.
+    """
+    params = {
+        "member": me.member,
+        "parts": array(me.parts),
+        "queues": quoted(walk.queues),
+        "lows": [low.isoformat() if low.year > 1 else "-infinity" for low in walk.lows],
+        "limit": limit,
+    }
+    rows = yield Query(FIRE, params)
+    if not rows:
+        raise Superseded(f"scheduler {me.member} was taken for dead: it claims nothing")
+    now = rows[0][0]
+    rows = [row[1:] for row in rows if row[1] is not None]
+    if me.any_free:
+        rows += yield Query(FREE, params)
+    jobs, plan = [Due(*row[3:]) for row in rows], TickPlan(now)
+    live: dict[str, int] = {}
+    if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
+        live = dict((yield Query(ALIVE_JOBS, {"ids": taking_turns})))
+    for job in jobs:
+        plan.add(job, live=live.get(job.job_id, 0))
+    return plan, [((0, row[0]), row[1]) for row in rows if not row[2]] if rows else None
+
+
+def cancel_replaced(plan: TickPlan) -> Steps[int]:
+    """Cancels live runs of jobs with overlap=cancel_other, as a user would. Running handlers get a stop request.
+
+    Returns the number of runs that ended.
+    """
+    ended = 0
+    for job_id, at in sorted(plan.replaced):
+        params = {"id": job_id, "tick": None, "running": True, "reason": replaced_by(at)}
+        ((runs, _, _),) = yield Query(CANCEL_RUNS, params)
+        ended += runs
+    return ended
+
+
+def arrays(plan: TickPlan) -> dict[str, list[Any]]:
+    """The parameters of ADVANCE, sorted by key so that concurrent claims lock rows in the same order."""
+    params: dict[str, list[Any]] = {"over_ids": plan.over, "held_ids": plan.held}
+    for names, rows in (
+        ("fire_ids fire_at fire_catchup fire_missed fire_waits", plan.fired),
+        ("skip_ids skip_at skip_reasons", plan.skipped),
+        ("move_ids move_next move_due move_runs move_missed move_zone_data", plan.moved),
+        ("broken_ids broken_reasons", plan.broken),
+    ):
+        columns = list(zip(*sorted(rows, key=itemgetter(0, 1)), strict=True))
+        params |= {name: list(columns[n]) if rows else [] for n, name in enumerate(names.split())}
+    return params

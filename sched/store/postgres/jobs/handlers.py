@@ -1,0 +1,90 @@
+"""Handlers and queues: workers announce them, and clients look them up by name.
+
+Workers announce their handlers at the start and every ten minutes. An app that has been silent for LATELY has no workers left.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from psycopg.types.json import Jsonb
+from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
+from rota.sched.store.common.limits import announce_limits
+from rota.sched.store.postgres.jobs.admission import TurnStatements
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import timedelta
+
+    from rota.sched.base.errors import NotFound
+
+ANNOUNCE = """
+insert into rota.handler (name, app, queue, args_schema, options, seen_at)
+select name, app, queue, args_schema, options, clock_timestamp()
+from unnest(%s::text[], %s::text[], %s::text[], %s::jsonb[], %s::jsonb[]) x(name, app, queue, args_schema, options)
+on conflict (name, app) do update set queue = excluded.queue, args_schema = excluded.args_schema,
+  options = excluded.options, seen_at = excluded.seen_at
+"""
+
+SERVE = """
+insert into rota.served (queue, app, seen_at)
+select queue, app, clock_timestamp() from unnest(%s::text[]) q(queue), unnest(%s::text[]) a(app) order by queue, app
+on conflict (queue, app) do update set seen_at = excluded.seen_at
+"""
+
+_RECENT = "(%(age)s::interval is null or {0}.seen_at > clock_timestamp() - %(age)s::interval)"
+ANNOUNCED = f"""
+select h.name, h.app, h.queue, h.args_schema, h.options, h.seen_at,
+  array(select s.queue from rota.served s where s.app = h.app and {_RECENT.format("s")} order by s.queue)
+from rota.handler h where {_RECENT.format("h")} and (%(names)s::text[] is null or h.name = any(%(names)s::text[]))
+order by h.seen_at desc, h.app
+"""
+
+
+class NameStatements(TurnStatements):
+    """Announced handlers and queues."""
+
+    @transaction()
+    def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
+        """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
+        handlers = sorted(handlers, key=lambda h: (h.name, h.app))
+        yield Query(
+            "insert into rota.queue (name) select x from unnest(%s::text[]) x order by x on conflict do nothing",
+            [sorted({*queues, *(h.queue for h in handlers)})],
+        )
+        yield Query(
+            ANNOUNCE,
+            [
+                [h.name for h in handlers],
+                [h.app for h in handlers],
+                [h.queue for h in handlers],
+                [Jsonb(dict(h.schema)) for h in handlers],
+                [Jsonb(dict(h.options)) for h in handlers],
+            ],
+        )
+        yield Query(SERVE, [list(queues), sorted({h.app for h in handlers})])
+        yield from announce_limits(self, handlers)
+        names = {h.name for h in handlers}
+        return [clash for clash in (yield from current_clashes()) if clash.handler in names]
+
+    @staticmethod
+    def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
+        wanted = None if names is None else [split_handler(name)[1] for name in names]
+        return latest((yield from _announced(wanted)), names)
+
+    @staticmethod
+    def no_such_queue(name: str) -> Steps[NotFound]:
+        """The error for an unknown queue. It suggests similar names."""
+        known = yield Query("select distinct queue from rota.served order by 1 limit 1000")
+        return unknown("queue", name, [each for (each,) in known])
+
+
+def current_clashes() -> Steps[list[Clash]]:
+    """Handler names that several apps use at present."""
+    return clashes((yield from _announced(None, LATELY)))
+
+
+def _announced(names: Sequence[str] | None, age: timedelta | None = None) -> Steps[list[Announced]]:
+    """The handlers with these short names, the latest announcement first. `age` leaves out older ones."""
+    return [Announced(*row) for row in (yield Query(ANNOUNCED, {"names": names, "age": age}))]

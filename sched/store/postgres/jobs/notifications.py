@@ -1,0 +1,92 @@
+"""Receives the notifications of clients and members.
+
+Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Schedulers then rely on polling once a
+second.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from rota.sched.store.postgres.fragments import CANCEL_NOTE, SLOT_NOTE, WAKE_CHANNEL
+from rota.sched.store.postgres.jobs.claim import SchedulingStatements
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    import psycopg
+    from rota.sched.store.postgres.connections.link import AsyncLink
+
+log = logging.getLogger(__name__)
+
+AGAIN_SECONDS = 1.0
+"""The pause before a new connection."""
+
+
+class Listening(SchedulingStatements):
+    """Notifications, on a separate connection."""
+
+    def async_link(self, purpose: str) -> AsyncLink:
+        """A connection to the store."""
+        raise NotImplementedError
+
+    async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+        """Listens for notifications until the task is cancelled. Returns at once if they cannot arrive.
+
+        Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
+        running runs should stop.
+        """
+        link = self.async_link("listen")
+        while True:
+            try:
+                connection = await link.connection()
+                if link.pooled:
+                    log.info("the store is behind a pooler, so schedulers poll for due jobs once a second")
+                    return
+                await connection.execute(f"listen {WAKE_CHANNEL}")
+                self.listening = True
+                self._hear("0", wake, cancelled)  # earlier notifications were missed
+                await _notifications(connection, lambda note: self._hear(note, wake, cancelled))
+            except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
+                log.warning(
+                    "lost the notifications of the store: %s; schedulers poll for due jobs once a second until they are back",
+                    error,
+                )
+            finally:
+                self.listening = False
+                await link.close()
+            await asyncio.sleep(AGAIN_SECONDS)
+
+    def _hear(self, note: str, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+        if note.startswith(CANCEL_NOTE):
+            cancelled(note.removeprefix(CANCEL_NOTE))
+            return
+        if note == SLOT_NOTE:
+            for scheduler in self.schedulers.values():
+                if scheduler.leads or scheduler.quiet:
+                    scheduler.turn_at = scheduler.quiet_at = 0.0
+                    wake()
+            return
+        for scheduler in self.schedulers.values():
+            scheduler.poll_at = scheduler.turn_at = scheduler.quiet_at = 0.0
+            if note.isdecimal():
+                scheduler.lower(datetime.fromtimestamp(int(note), UTC))
+        wake()
+
+
+async def _notifications(connection: psycopg.AsyncConnection[object], hear: Callable[[str], None]) -> None:
+    """Calls `hear` for each notification. The driver's own iterator would wake up ten times a second."""
+    loop, readable, socket = asyncio.get_running_loop(), asyncio.Event(), connection.fileno()
+    loop.add_reader(socket, readable.set)
+    try:
+        while True:
+            await readable.wait()
+            readable.clear()
+            connection.pgconn.consume_input()
+            while note := connection.pgconn.notifies():
+                hear(note.extra.decode(connection.info.encoding))
+    finally:
+        loop.remove_reader(socket)

@@ -1,0 +1,164 @@
+"""Statements for redrives and discards (`sched/store/common/redrive.py`)."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.ids import RunKey
+from rota.sched.base.storable import for_jsonb
+from rota.sched.store.common import redrive as dead
+from rota.sched.store.common.redrive import DeadRow
+from rota.sched.store.postgres.fragments import CAUSE, OF_HANDLER, PAST, WAKE_CHANNEL, tick
+from rota.sched.store.postgres.jobs.access import AccessStatements, may, rights_of
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import datetime
+
+    from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
+
+_ORDER = "died_at, job_id, scheduled_for"
+_QUEUES = "(select name from rota.queue where %(queue)s::text is null or name = %(queue)s) q"
+_MATCHES = f"""d.queue = q.name and {may("d")} and {OF_HANDLER}
+    and (%(tenant)s::text is null or tenant = %(tenant)s)
+    and died_at >= coalesce(%(since)s::timestamptz, '-infinity') and died_at <= coalesce(%(until)s::timestamptz, 'infinity')"""
+
+COUNT = f"select clock_timestamp(), count(*)::int from {_QUEUES} join rota.dead d on {_MATCHES}"
+
+
+def _select(rows: str) -> str:
+    """The statement that reads one batch. Only here are the errors searched, because reading their text is expensive."""
+    return f"""
+select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
+  (%(error)s::text is null or strpos(lower(concat(d.reason, ' ', d.errors::text)), lower(%(error)s)) > 0)
+    and (%(cause)s::text is null or {CAUSE} = %(cause)s),
+  coalesce(jsonb_array_length(d.lineage), 0),
+  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for)
+from ({rows}) d order by {_ORDER}
+"""
+
+
+# The index dead_queue serves each queue, and the outer limit merges the queues.
+SELECT_NEXT = _select(f"""select d.* from {_QUEUES} cross join lateral (
+    select * from rota.dead d where {_MATCHES} and (%(after_id)s::uuid is null or (
+      died_at >= %(after_at)s and ({_ORDER}) > (%(after_at)s, %(after_id)s::uuid, %(after_tick)s::timestamptz)))
+    order by {_ORDER} limit %(portion)s) d
+  order by {_ORDER} limit %(portion)s""")
+SELECT_NAMED = _select(f"""select d.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
+  join rota.dead d on d.job_id = x.id and d.scheduled_for = x.tick and {may("d")}""")
+
+_LOCKED = """locked as materialized (
+  select d.*, x.n from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) with ordinality x(id, tick, n)
+  join rota.dead d on d.job_id = x.id and d.scheduled_for = x.tick
+  order by d.job_id, d.scheduled_for for update of d skip locked
+)"""
+
+# Dispatch number 0 matches no message. A scheduler gives the run its new number when its limits have room. All times count from the
+# redrive. Only redriven runs leave `dead`: if the tick is already alive again, its dead row stays.
+REDRIVE = f"""
+with {_LOCKED},
+start as materialized (select greatest(clock_timestamp(), %(ready_from)s::timestamptz) as at),
+again as (
+  insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, tenant, submitter, args, errors, policy,
+    lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed)
+  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, k.queue, k.handler, k.tenant,
+    k.submitter, coalesce(%(args)s::jsonb, k.args), k.errors, k.policy,
+    coalesce(k.lineage, '[]') || (
+      jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
+        'reason', k.reason, 'attempts', k.attempt)
+      || case when %(args)s::jsonb is null then '{{}}' else jsonb_build_object('args', k.args) end),
+    ready, ready, ready, ready + make_interval(secs => (k.policy ->> 'expires')::float8), k.catchup, k.missed
+  from locked k cross join lateral (select start.at + make_interval(secs => %(spacing)s * (k.n - 1)) as ready from start) t
+  on conflict do nothing
+  returning job_id, scheduled_for, queue, claimed_at
+),
+gone as (
+  delete from rota.dead d using again a where d.job_id = a.job_id and d.scheduled_for = a.scheduled_for
+),
+woken as materialized (select pg_notify('{WAKE_CHANNEL}', '') from again limit 1)
+select job_id::text, {tick("scheduled_for")}, claimed_at from again, woken
+"""
+
+DISCARD = f"""
+with {_LOCKED},
+gone as (
+  delete from rota.dead d using locked k where d.job_id = k.job_id and d.scheduled_for = k.scheduled_for returning d.*
+)
+insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
+select {PAST}, clock_timestamp(), 'discarded', concat(%(why)s::text, '; it died of: ', reason), errors from gone
+returning job_id::text, {tick("scheduled_for")}, ended_at
+"""
+
+WHERE_IT_IS = """
+select coalesce(
+  (select state from rota.run where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s),
+  (select outcome from rota.history where job_id = %(job_id)s and scheduled_for = %(scheduled_for)s
+   order by ended_at desc limit 1))
+"""
+
+
+class DeadStatements(AccessStatements):
+    """Redrive and discard. Each method takes one batch."""
+
+    @transaction(pinned=True)
+    def redrive(self, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
+        """Turns dead runs into runs that schedulers dispatch. Attempts and losses restart at 0. Errors are kept."""
+        spacing = 1 / how.per_second if how.per_second else 0.0
+        values = {
+            "by": how.by,
+            "args": how.args and for_jsonb(how.args),
+            "spacing": spacing,
+            "ready_from": which.ready_from,
+        }
+        return (yield from dead.redrive(self, which, how, partial(_write, REDRIVE, values)))
+
+    @transaction(pinned=True)
+    def discard(self, which: DeadFilter, why: str) -> Steps[DeadResult]:
+        """Moves dead runs to history, even if their tick is alive again. History keeps `why` and the cause of death."""
+        return (yield from dead.discard(self, which, partial(_write, DISCARD, {"why": why})))
+
+    @staticmethod
+    def count_dead(which: DeadFilter) -> Steps[tuple[datetime, int]]:
+        ((now, total),) = yield Query(COUNT, _params(which))
+        return now, total
+
+    @staticmethod
+    def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
+        return [DeadRow(*row) for row in (yield Query(SELECT_NEXT, _params(which)))]
+
+    @staticmethod
+    def named_dead(keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
+        return [DeadRow(*row) for row in (yield Query(SELECT_NAMED, _params(which) | _keys(keys)))]
+
+    @staticmethod
+    def place_of(key: RunKey) -> Steps[str | None]:
+        ((found,),) = yield Query(WHERE_IT_IS, key._asdict())
+        return None if found is None else str(found)
+
+    @staticmethod
+    def has_queue(name: str) -> Steps[bool]:
+        return bool((yield Query("select 1 from rota.queue where name = %s", [name])))
+
+
+def _write(sql: str, values: dict[str, Any], keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+    return {RunKey(job_id, at): when for job_id, at, when in (yield Query(sql, values | _keys(keys)))}
+
+
+def _keys(keys: Sequence[RunKey]) -> dict[str, Any]:
+    return {"ids": [key.job_id for key in keys], "ticks": [key.scheduled_for for key in keys]}
+
+
+def _params(which: DeadFilter) -> dict[str, Any]:
+    died_at, key = which.after or (None, RunKey("", ""))
+    return {
+        **{
+            name: getattr(which, name)
+            for name in ("queue", "handler", "tenant", "error", "cause", "since", "until", "portion")
+        },
+        **rights_of(which.sender),
+        "after_at": died_at,
+        "after_id": key.job_id or None,
+        "after_tick": key.scheduled_for or None,
+    }

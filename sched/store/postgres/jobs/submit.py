@@ -1,0 +1,316 @@
+"""Submit and cancel.
+
+One statement stores a batch of jobs. It contains only the parts that some job of the batch needs. The unused parts would make
+the submit of one plain job 1.5 times as expensive.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+from psycopg.types.json import Jsonb
+from rota.sched.base.ids import PARTITIONS
+from rota.sched.base.storable import for_jsonb
+from rota.sched.model.edits import Cancelled
+from rota.sched.model.job import KEY_SECONDS, JobRef, NewJob, repetition
+from rota.sched.model.planning import first_due
+from rota.sched.store.common.on_conflict import take_key
+from rota.sched.store.postgres.fragments import (
+    ASLEEP_UNTIL,
+    CANCEL_NOTE,
+    PAST,
+    REMEMBER,
+    WAKE_CHANNEL,
+    array,
+    late,
+    quoted,
+    sparse,
+    tick,
+)
+from rota.sched.store.postgres.jobs.access import AccessStatements, may
+from rota.sched.store.transaction import Query, Steps, Transaction
+from rota.sched.timing.schedule import Once, Schedule
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rota.sched.base.errors import Refused
+    from rota.sched.model.edits import Cancel
+
+_PLAIN = {
+    "id": "uuid",
+    "queue": "text",
+    "handler": "text",
+    "tenant": "text",
+    "submitter": "text",
+    "args": "jsonb",
+    "policy": "jsonb",
+    "tick": "timestamptz",
+    "delay": "float8",
+}
+_KEYED = {"scope": "text", "key": "text", "request": "text"}
+_RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_data": "text", "request": "text"}
+"""The columns, with their types, for every job, for jobs with a key, and for schedules."""
+_WRITTEN: dict[str, Callable[[Any], object]] = {
+    **dict.fromkeys(("id", "delay"), array),
+    **dict.fromkeys(("queue", "handler", "scope", "request"), quoted),
+    "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
+}
+"""Faster ways to write arrays that contain no nulls."""
+
+# If the key is still in use, its job is not stored.
+KEYED = f"""keyed as (
+  insert into rota.key as k (scope, key, job_id, request, until)
+  select scope, key, id, request, clock_timestamp() + interval '{KEY_SECONDS} s'
+  from input where key is not null order by scope, key
+  on conflict (scope, key) do update
+    set job_id = excluded.job_id, request = excluded.request, until = excluded.until
+    where k.until < clock_timestamp()
+  returning scope, key, job_id
+),
+"""
+NEW_QUEUES = """known as (
+  insert into rota.queue (name)
+  select distinct queue from input i where not exists (select from rota.queue q where q.name = i.queue) order by queue
+  on conflict do nothing
+),
+"""
+QUEUES_ARE_KNOWN = """where not exists (
+    select from unnest(%(queue)s::text[]) x(name) where not exists (select from rota.queue q where q.name = x.name))"""
+
+
+def _columns(*, keyed: bool, recurring: bool) -> dict[str, str]:
+    return {**_PLAIN, **(_KEYED if keyed else {}), **(_RECURRING if recurring else {})}
+
+
+@cache
+def submit_text(*, keyed: bool, recurring: bool, new_queues: bool) -> str:
+    """The statement that stores jobs. Without `new_queues`, it stores nothing if any job's queue is unknown.
+
+    `offset 0` hides the lengths of the arrays from the planner. With a known length a new plan looks cheaper than the prepared
+    one, so the planner would plan every submit again. The statement notifies schedulers only if they would sleep past a job's
+    due time, because NOTIFY locks the whole database at commit.
+    """
+    columns = _columns(keyed=keyed, recurring=recurring)
+    own = "schedule, name, zone_data, request, runs_left"
+    return f"""
+with input as materialized (
+  select i.* from (select {", ".join(f"%({name})s::{kind}[] as {name}" for name, kind in columns.items())} offset 0) given
+  cross join lateral unnest({", ".join(f"given.{name}" for name in columns)}) i({", ".join(columns)})
+  {"" if new_queues else QUEUES_ARE_KNOWN}
+),
+{KEYED if keyed else ""}{NEW_QUEUES if new_queues else ""}stored as (
+  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, submitter, args, policy, created_at
+    {f", {own}" if recurring else ""})
+  select i.id, get_byte(uuid_send(i.id), 15) %% {PARTITIONS}, i.queue,
+    greatest(coalesce({"i.due, " if recurring else ""}i.tick, clock_timestamp() + make_interval(secs => i.delay)), clock_timestamp()),
+    coalesce(i.tick, clock_timestamp() + make_interval(secs => i.delay)),
+    i.handler, i.tenant, i.submitter, i.args, i.policy, clock_timestamp()
+    {", i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
+  from input i
+  {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
+  order by {"i.name, " if recurring else ""}i.id
+  on conflict do nothing
+  returning id, part, queue, next_run_at
+),
+woken as (
+  select count(pg_notify('{WAKE_CHANNEL}', {late("w.at", "%(always_wake)s")}))
+  from (select min(next_run_at) as at from stored) w where %(always_wake)s or w.at < {ASLEEP_UNTIL}
+)
+select id::text, (select * from woken) from stored
+"""
+
+
+# Finds the stored jobs that have the key, name or id of a new one. A name can belong to a job that the sender may not change.
+# If a schedule itself was cancelled, and not just one of its runs, its last row in history was never claimed.
+KNOWN = f"""
+select i.id::text, coalesce(k.job_id, j.id, (select o.id from rota.job o where o.id = i.id))::text,
+  case when i.key is not null and k.job_id is not null then k.request else j.request end,
+  case when k.job_id <> i.id and not exists (select from rota.job f where f.id = k.job_id) then (
+    select concat(h.reason, ' (', {tick("h.ended_at")}, ')') from rota.history h
+    where h.job_id = k.job_id and h.outcome = 'cancelled' and h.begun_at is null and not (i.recurring and h.claimed_at is not null)
+    limit 1) end,
+  j.submitter is distinct from i.submitter and not {may("j", "array['change']", "i.submitter")}
+from unnest(%(id)s::uuid[], %(scope)s::text[], %(key)s::text[], %(name)s::text[], %(recurring)s::boolean[], %(submitter)s::text[])
+  i(id, scope, key, name, recurring, submitter)
+left join rota.key k on k.scope = i.scope and k.key = i.key
+left join rota.job j on j.name = i.name
+"""
+
+_OF_KEY = "where scope = %s and key = %s"
+LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > clock_timestamp() for update"
+FREE_KEY = f"update rota.key set until = '-infinity' {_OF_KEY}"
+HAS_FUTURE = """
+select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s),
+  current_setting('transaction_isolation') <> 'read committed'
+    and has_table_privilege('rota.job', 'update') and has_table_privilege('rota.run', 'update')
+"""
+# In the old snapshot of a caller's transaction, a job that has ended seems alive. This raises a serialization failure then. It needs
+# the grants of a worker.
+STILL_ALIVE = """
+select (select count(*) from (select from rota.job where id = %(id)s for key share) j),
+  (select count(*) from (select from rota.run where job_id = %(id)s for key share) r)
+"""
+
+# If a submit is repeated after its first try succeeded, a scheduler may have claimed the job in between. This deletes the
+# second copy.
+UNDO_REPEATED = """
+delete from rota.job j using unnest(%(ids)s::uuid[]) x(id)
+where j.id = x.id and j.schedule is null and (
+  exists (select from rota.run r where r.job_id = x.id) or exists (select from rota.dead d where d.job_id = x.id)
+  or exists (select from rota.history h where h.job_id = x.id))
+"""
+
+
+CANCEL_RUNS = f"""
+with idle as materialized (
+  select job_id, scheduled_for from rota.run
+  where job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s) and state <> 'running'
+  order by scheduled_for for update
+),
+gone as (
+  delete from rota.run r using idle
+  where r.job_id = idle.job_id and r.scheduled_for = idle.scheduled_for and r.state <> 'running' returning r.*
+),
+past as (
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
+  select {PAST}, clock_timestamp(), 'cancelled', %(reason)s, errors from gone returning 1
+),
+stopping as (
+  update rota.run set cancel_requested = true, cancel_reason = coalesce(cancel_reason, %(reason)s)
+  where %(running)s and job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s)
+    and state = 'running' returning 1
+),
+notified as (select pg_notify('{WAKE_CHANNEL}', '{CANCEL_NOTE}' || %(id)s) where exists (select from stopping))
+select (select count(*) from past), (select count(*) from stopping) + 0 * (select count(*) from notified),
+  (select count(*) from rota.run where job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s)
+    and state = 'running')
+"""
+
+CANCEL_JOB = f"""
+with gone as (delete from rota.job where id = %(id)s returning *),
+remembered as ({REMEMBER})
+insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, queue, handler, tenant, submitter, args, attempt, losses,
+  due_at)
+select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, queue, handler, tenant, submitter, args, 0, 0, next_run_at
+from gone returning 1
+"""
+
+
+class SubmissionStatements(AccessStatements):
+    """Stores new jobs, and cancels jobs."""
+
+    def submit(
+        self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+    ) -> Transaction[list[JobRef | Refused]]:
+        """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored.
+
+        Set `repeated` if an earlier try with the same ids has an unknown outcome. Jobs that were claimed since are not stored
+        again. Set `own_transaction` to False if the caller commits later. The submit then always wakes a scheduler, and reports
+        the due time from which to read.
+        """
+        # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
+        alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
+        single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
+        steps = partial(self._submit, jobs, repeated=repeated, always_wake=not own_transaction)
+        return Transaction("submit", steps, pinned=True, single=single)
+
+    def _submit(self, jobs: Sequence[NewJob], *, repeated: bool, always_wake: bool) -> Steps[list[JobRef | Refused]]:
+        """Stores jobs in rounds. Nearly always, one round is enough.
+
+        Another round is needed for jobs that repeat a key of the same batch, that use a new queue, or that conflict with a job
+        which has ended meanwhile. With `on_conflict`, it is also needed if another submit has just stored a job with this key.
+        """
+        answers = yield from self._refusals([job for job in jobs if job.submitter is not None])
+        now = None
+        if any(isinstance(job.when, Schedule) for job in jobs):
+            # Read the time as text: a borrowed connection may have a DateStyle that the driver cannot parse.
+            ((text,),) = yield Query(f"select {tick('clock_timestamp()')}")
+            now = datetime.fromisoformat(text)
+        new_queues = False
+        while left := [job for job in jobs if job.id not in answers]:
+            once = {
+                (job.scope, job.key or job.id): job for job in reversed(left)
+            }  # a statement can insert a key only once
+            for key, job in sorted(each for each in once.items() if each[1].on_conflict != "refuse"):
+                taken = yield from take_key(self, job, repeated=repeated)
+                if taken is not None:
+                    answers[job.id] = taken
+                    del once[key]
+            if once:
+                batch = list(reversed(once.values()))
+                answers |= yield from _store(batch, now, new_queues=new_queues, always_wake=always_wake)
+            new_queues = True
+        if repeated:
+            yield Query(UNDO_REPEATED, {"ids": [job.id for job in jobs]})
+        return [answers[job.id] for job in jobs]
+
+    def _refusals(self, jobs: Sequence[NewJob]) -> Steps[dict[str, JobRef | Refused]]:
+        """The jobs that AMQP users may not submit, by id, with the reason."""
+        if not jobs:
+            return {}
+        described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
+        return {jobs[n].id: refusal for n, refusal in (yield from self.unsubmittable(described)).items()}
+
+    # The statements for `take_key`.
+
+    @staticmethod
+    def lock_key(job: NewJob) -> Steps[str | None]:
+        rows = yield Query(LOCK_KEY, [job.scope, job.key])
+        return rows[0][0] if rows else None
+
+    @staticmethod
+    def free_key(job: NewJob) -> Steps[None]:
+        yield Query(FREE_KEY, [job.scope, job.key])
+
+    @staticmethod
+    def has_future(job_id: str) -> Steps[bool]:
+        ((found, old_snapshot),) = yield Query(HAS_FUTURE, {"id": job_id})
+        if found and old_snapshot:
+            yield Query(STILL_ALIVE, {"id": job_id})
+        return bool(found)
+
+    @staticmethod
+    def cancel(job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        params = {"id": job_id, "tick": tick, "running": change.running, "reason": change.why}
+        jobs = [] if tick else (yield Query(CANCEL_JOB, params))
+        ((runs, stopping, running),) = yield Query(CANCEL_RUNS, params)
+        return Cancelled(bool(jobs), runs, stopping, running)
+
+
+def _store(
+    jobs: Sequence[NewJob], now: datetime | None, *, new_queues: bool, always_wake: bool
+) -> Steps[dict[str, JobRef | Refused]]:
+    """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
+    parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
+    params = _arrays(jobs, _columns(**parts), now) | {"always_wake": always_wake}
+    rows = yield Query(submit_text(**parts, new_queues=new_queues), params)
+    answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id, _ in rows}
+    missed = {job.id: job for job in jobs if job.id not in answers and job.on_conflict == "refuse"}
+    if missed:
+        columns = ("id", "scope", "key", "name", "recurring", "submitter")
+        rows = yield Query(KNOWN, _arrays(list(missed.values()), columns))
+        answers |= {job_id: repetition(missed[job_id], *known) for job_id, *known in rows if known[0] is not None}
+    return answers
+
+
+def _arrays(jobs: Sequence[NewJob], columns: Iterable[str], now: datetime | None = None) -> dict[str, Any]:
+    """The array parameters for these columns of the jobs."""
+    values: dict[str, Sequence[Any]] = dict(zip(NewJob._fields, zip(*jobs, strict=True), strict=True))
+    values.update(zip(_TIMING, zip(*[_timing(job, now) for job in jobs], strict=True), strict=True))
+    values["policy"] = [Jsonb(each.to_json()) if each else None for each in values["policy"]]
+    return {name: _WRITTEN.get(name, sparse)(values[name]) for name in columns}
+
+
+_TIMING = ("recurring", "tick", "delay", "schedule", "due", "zone_data")
+
+
+def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
+    """The columns `_TIMING` of a job. `tick` is None if the store's clock sets it."""
+    when = job.when
+    if isinstance(when, Once):
+        return False, when.at, when.after or 0, None, None, None
+    first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)
+    return True, first, 0, Jsonb(when.to_json()), due, mark

@@ -1,0 +1,68 @@
+"""Bounds searches: reads the latest rows of a table from an index, however large the table is.
+
+Ended runs have only a coarse index by time, because each of them would have to pay for a better one. So a search first finds a window
+of time that contains enough runs.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.store.postgres.fragments import HELD
+from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.views import RECENT
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from rota.sched.store.views import Filter, RowKind
+
+_LAST_ID = "(rpad(lpad(to_hex((extract(epoch from %(until)s::timestamptz) * 1000)::bigint), 12, '0'), 32, 'f'))::uuid"
+"""The highest id of a job that was created before `until`. Ids begin with the time in milliseconds."""
+_QUEUES = "(select name from rota.queue where %(queue)s::text is null or name = %(queue)s)"
+
+
+LONGEST = 1e9
+"""No history is older than this, in seconds."""
+WINDOW = f"""
+select at - make_interval(secs => %(seconds)s), (select count(*)::int from (
+  select from rota.history where ended_at > at - make_interval(secs => %(seconds)s) and ended_at <= at limit {RECENT}) x)
+from (select coalesce(%(until)s::timestamptz, clock_timestamp()) as at) now
+"""
+"""The start of a window before `until`, and the number of runs that ended in it, up to RECENT."""
+
+
+def latest(kind: RowKind, which: Filter) -> str:
+    """The latest rows of a kind as a table expression, or the latest before `until`."""
+
+    def rows(table: str, column: str, before: str = "%(until)s", where: str = "true", order: str = "") -> str:
+        until = "" if which.until is None else f" and {column} <= {before}"
+        return f"(select * from rota.{table} where {where}{until} order by {order or column} desc limit {RECENT})"
+
+    if kind == "job":
+        return f"{rows('job', 'id', _LAST_ID)} job"
+    if kind == "schedule":
+        states = ("not paused and not held", "not paused and held", "paused")  # each has an index
+        branches = (
+            f"(select * from rota.job where schedule is not null and {state} limit {RECENT})" for state in states
+        )
+        return f"({' union all '.join(branches)}) job"
+    if kind == "run":
+        held = f"(select * from rota.run where ready_at = {HELD} limit {RECENT})"
+        return f"({rows('run', 'claimed_at', where=f'ready_at is distinct from {HELD}')} union all {held}) run"
+    of_queue = rows("dead", "died_at", where="queue = q.name").replace(
+        f"limit {RECENT}", f"limit greatest(100, {RECENT} / (select count(*) from {_QUEUES} n))"
+    )
+    return f"(select d.* from {_QUEUES} q cross join lateral {of_queue} d) dead"
+
+
+def searched_since(until: datetime | None) -> Steps[datetime | None]:
+    """The time from which on a search reads ended runs: RECENT of them or a few times more. None if fewer are kept."""
+    seconds = 2.0
+    while seconds < LONGEST:
+        ((start, number),) = yield Query(WINDOW, {"until": until, "seconds": seconds})
+        if number == RECENT:
+            found: datetime = start
+            return found
+        seconds *= 4
+    return None

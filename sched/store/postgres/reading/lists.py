@@ -1,0 +1,370 @@
+"""Lists and the status. None of these statements counts a large table."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, replace
+from datetime import date
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.errors import NotFound
+from rota.sched.base.ids import PARTITIONS
+from rota.sched.model.attempts import NO_RESULT
+from rota.sched.model.states import STATES
+from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.limits import limits_in_use
+from rota.sched.store.postgres.fragments import ALIVE, CAUSE, HELD, OF_HANDLER, array, quoted, tick
+from rota.sched.store.postgres.history_days import DAY, TABLES
+from rota.sched.store.postgres.jobs.access import AccessStatements
+from rota.sched.store.postgres.jobs.handlers import current_clashes
+from rota.sched.store.postgres.jobs.lanes import share
+from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
+from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
+from rota.sched.store.status import StatusView, member_state, summary
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.views import COLUMNS, Filter, Page, Row, RowKind, causes
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+
+COUNTED = 10_000
+"""Exact counts of `job` and `dead` stop here. Above this, the status shows the planner's estimate."""
+
+COUNTED_DEAD = 1_000
+"""Counts of a queue's dead runs stop here."""
+
+LATE = "interval '5 min'"
+"""A day of history is late this long after it should have been dropped. By then, several rounds of maintenance have failed."""
+
+BLOCKS = 16
+"""The number of table blocks in one page of a day's history, a few hundred runs."""
+
+
+class _List(NamedTuple):
+    """A table as `find` reads it.
+
+    at: the time that `since` and `until` compare.
+    key: the column with the job's id.
+    state, errors: SQL expressions for the filters of these names.
+    """
+
+    table: str
+    at: str
+    order: str
+    key: str = "job_id"
+    state: str = "null"
+    errors: str = "concat(reason, ' ', errors::text)"
+
+
+_JOBS = _List(
+    "rota.job",
+    at="created_at",
+    order="next_run_at",
+    key="id",
+    state="case when paused or queue in (select name from rota.queue where queue.paused) then 'paused' else 'scheduled' end",
+)
+LISTS = {
+    "job": _JOBS,
+    "schedule": _JOBS._replace(table="(select * from rota.job where schedule is not null) job"),
+    "run": _List(
+        "rota.run", at="claimed_at", order="claimed_at desc, scheduled_for desc", state="state", errors="errors::text"
+    ),
+    "dead": _List("rota.dead", at="died_at", order="died_at desc"),
+    "history": _List("rota.history", at="ended_at", order="ended_at desc", state="outcome"),
+}
+
+_EXPRESSIONS = {
+    "id": "id::text",
+    "job_id": "job_id::text",
+    "scheduled_for": tick("scheduled_for"),
+    "unknown_since": tick("unknown_since"),
+    "ready_at": tick(f"nullif(ready_at, {HELD})"),
+    "queue_paused": "coalesce((select q.paused from rota.queue q where q.name = x.queue), false)",
+    "changes": "coalesce(changes, '[]')",
+    "overdue": OVERDUE_JOB,
+    "limits": "limits::jsonb",
+    # A worker adds a result only to the history of today.
+    "late_result": f"""case when result = '{NO_RESULT}' then case
+      when (ended_at at time zone 'utc')::date = (clock_timestamp() at time zone 'utc')::date
+        and (select m.state from rota.member m where m.id = owner) = 'live' then 'pending' else 'lost' end end""",
+    "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
+}
+"""SQL expressions for columns that need one. Columns whose names end with `_at` are times and are formatted, too."""
+
+
+_MEMBER = {
+    **{name: f"m.{name}" for name in ("id", "kind", "host", "pid", "version", "state", "lease_s", "stats")},
+    "started_at": tick("m.started_at"),
+    "beat_s": "round(extract(epoch from clock_timestamp() - m.beat_at)::numeric, 3)::float8",
+}
+# This includes members that ended today or in the last hour, because their counters belong to these totals.
+MEMBERS = """rota.member m
+where m.state = 'live' or m.ended_at >= least(clock_timestamp() - interval '1 hour',
+  date_trunc('day', clock_timestamp() at time zone 'utc') at time zone 'utc')
+order by m.id"""
+
+
+def _jobs(rest: str) -> str:
+    """SQL for jobs that are not paused, by lane. `rest` limits the rows that are read in each lane.
+
+    One-off jobs are read from the low watermark on. Schedules are read once per queue, with partition 0.
+    """
+    once = "j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused and j.next_run_at >= lane.low"
+    schedules = "lane.part = 0 and j.queue = lane.queue and j.schedule is not null and not (j.paused or j.held)"
+    branches = (f"(select j.next_run_at from rota.job j where {where} {rest})" for where in (once, schedules))
+    return f"""unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestamptz[]) lane(part, queue, low)
+  cross join lateral ({" union all ".join(branches)}) due"""
+
+
+_DUE = "and j.next_run_at <= (select clock_timestamp()) order by j.next_run_at"
+STATUS_OLDEST = f"""
+select lane.queue, round(extract(epoch from clock_timestamp() - min(due.next_run_at))::numeric, 3)::float8
+from {_jobs(f"{_DUE} limit 1")} group by lane.queue
+"""
+STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
+STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
+STATUS_RUNS = f"""
+select state, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8
+from rota.run where {ALIVE} group by state
+"""
+
+_QUEUE = {
+    **{name: f"q.{name}" for name in ("name", "paused", "cap", "paused_by", "paused_reason")},
+    "paused_at": tick("q.paused_at"),
+    "dead": "(select count(*)::int from (select from rota.dead d where d.queue = q.name limit %(counted)s) x)",
+    "last_death": f"""case when newest.job_id is not null then jsonb_build_object('queue', q.name,
+      'job_id', newest.job_id, 'scheduled_for', {tick("newest.scheduled_for")}, 'handler', newest.handler,
+      'reason', newest.reason, 'died_at', {tick("newest.died_at")}) end""",
+}
+# The index dead_queue serves this: a limited number of entries for each queue, and the newest one.
+QUEUES = """rota.queue q left join lateral (
+  select * from rota.dead d where d.queue = q.name order by d.died_at desc limit 1) newest on true order by q.name"""
+
+_DAY = {
+    "day": "to_char(day, 'YYYY-MM-DD')",
+    # The planner's estimate replaces the server's count, which is lost in a crash.
+    "rows": "coalesce(nullif(pg_stat_get_live_tuples(oid), 0), greatest(reltuples, 0))::bigint",
+    "open": "day = today",
+    "goes_at": tick("goes_at"),
+    "late": f"coalesce(goes_at < clock_timestamp() - {LATE}, false)",
+    "why": "told->'why'->>to_char(day, 'YYYYMMDD')",
+}
+# `told` stores the results of the last round of maintenance: how long a day is kept, and why a day could not be dropped.
+DAYS = f"""(
+  select *, (day + 1 + make_interval(secs => (told->>'keep_s')::float8)) at time zone 'utc' as goes_at
+  from (select c.oid, c.reltuples, to_date({DAY}, 'YYYYMMDD') as day, (clock_timestamp() at time zone 'utc')::date as today,
+    (select told from rota.duty where name = 'retention') as told from {TABLES}) x
+) x where day <= today order by day"""
+
+NOW = f"select {tick('clock_timestamp()')}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention')"
+EXTENT = """
+select to_regclass(%(table)s) is not null,
+  coalesce(pg_relation_size(to_regclass(%(table)s)) / current_setting('block_size')::int, 0)
+"""
+
+
+class ReadingStatements(AccessStatements):
+    """Lists and the status. Nothing here writes."""
+
+    @transaction()
+    def find(self, kind: RowKind, which: Filter) -> Steps[Page]:
+        """Lists rows of one kind. Raises NotFound for an unknown job or day."""
+        if kind == "day":
+            return Page((yield from past_days(sizes=True)))
+        if kind == "cause":
+            return Page((yield from _causes(which)))
+        if which.day is not None:
+            return (yield from _page(which.day, int(which.after or 0)))
+        if which.job is not None:
+            which = replace(which, job=(yield from find_job(self, which.job)))
+        if not which.recent or which.job or which.jobs:
+            return Page((yield from _list(kind, which)))
+        if kind != "history":
+            return Page((yield from _list(kind, which, latest(kind, which))))
+        since = yield from searched_since(which.until)
+        if since is not None and (which.since is None or which.since < since):
+            which = replace(which, since=since)
+        return Page((yield from _list(kind, which)), since=None if since is None else rfc3339(since))
+
+    @staticmethod
+    def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
+        return _list(kind, which)
+
+    @transaction(pinned=True)
+    def status(self) -> Steps[StatusView]:
+        """The status summary. Ended runs, lags and the broker's queues come from the figures that members report.
+
+        Live rows are read from the low watermarks of sweeps and schedulers on. So the status does not read deleted rows, even
+        if an old snapshot keeps them from being vacuumed.
+        """
+        ((now, keep),) = yield Query(NOW)
+        members = yield from _read(_MEMBER, MEMBERS)
+        for each in members:
+            each["state"] = member_state(each["state"], each["beat_s"], each["lease_s"])
+        live = {each["id"]: each["stats"] for each in members if each["state"] == "live"}
+        schedulers = [each["id"] for each in members if each["state"] == "live" and each["kind"] == "scheduler"]
+        owners = {part: member for member in schedulers for part in share(member, schedulers)}
+        for each in members:
+            each["partitions"] = sum(owner == each["id"] for owner in owners.values())
+        runs = {state: (n, oldest) for state, n, oldest in (yield Query(STATUS_RUNS))}
+        held = yield from _count("run", f"ready_at = {HELD}")
+        runs["held"] = held.n, None
+        queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
+        deaths = [death for queue in queues if (death := queue.pop("last_death"))]
+        walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
+        going = [queue["name"] for queue in queues if not queue["paused"]]
+        due_s: dict[str, float] = dict((yield Query(STATUS_OLDEST, walk.lanes(going))))
+        jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues])
+        dead = yield from _count("dead")
+        days = yield from past_days()
+        clashes = yield from current_clashes()
+        return summary(
+            now=now,
+            members=members,
+            partitions={"owned": len(owners), "unowned": PARTITIONS - len(owners)},
+            jobs={**jobs, "estimated": bool(estimated)},
+            runs={state: runs.get(state, (0, None))[0] for state in STATES},
+            dead=dead.n,
+            queues=queues,
+            due_s=due_s,
+            overdue=[row for (row,) in (yield Query(STATUS))],
+            oldest_running=runs.get("running", (0, None))[1],
+            estimated=[
+                *estimated,
+                *(f"queues.{queue['name']}.dead" for queue in queues if queue["dead"] >= COUNTED_DEAD),
+                *["dead"] * dead.estimated,
+                *["runs.held"] * held.estimated,
+            ],
+            deaths=deaths,
+            days=days,
+            keep=keep,
+            clashes=clashes,
+            limits=(yield from limits_in_use(self)),
+        )
+
+
+def past_days(*, sizes: bool = False) -> Steps[list[Row]]:
+    """The days of history up to today. Reading their sizes locks each table for a moment."""
+    size = {"bytes": "pg_total_relation_size(oid)"} if sizes else {}
+    return (yield from _read({**_DAY, **size}, DAYS))
+
+
+def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | None = None) -> Steps[list[Row]]:
+    rows = yield Query(f"select {', '.join(columns.values())} from {rest}", params)
+    return [dict(zip(columns, row, strict=True)) for row in rows]
+
+
+def _list(kind: RowKind, which: Filter, table: str | None = None) -> Steps[list[Row]]:
+    """Lists rows of `table`. Default: the whole table of this kind."""
+    of = LISTS[kind]
+    rest = f"{_tests(of, which)} order by {of.order} limit %(limit)s"
+    rows = f"select * from {table or of.table} where {rest}"
+    if which.jobs is not None:
+        mine = f"select * from {of.table} where {of.key} = one and {rest}"
+        rows = f"select y.* from unnest(%(jobs)s::uuid[]) j(one), lateral ({mine}) y"
+    # Formatting takes longer than finding, so only the listed rows are formatted.
+    return (yield from _read(_columns(kind), f"({rows}) x order by {of.order}", _values(which)))
+
+
+def _causes(which: Filter) -> Steps[list[Row]]:
+    """Groups the latest dead runs by their reasons."""
+    rest = f"{latest('dead', which)} where {_tests(LISTS['dead'], which)}"
+    found = causes((yield Query(f"select queue, handler, reason, died_at from {rest}", _values(which))))
+    for cause in found[: which.limit]:
+        cause["first_at"], cause["last_at"] = rfc3339(cause["first_at"]), rfc3339(cause["last_at"])
+    return found[: which.limit]
+
+
+def _values(which: Filter) -> dict[str, Any]:
+    """The parameters of `_tests`."""
+    pairs = enumerate((which.args or {}).items())
+    return {**asdict(which), "args": None} | {
+        f"{kind}_{n}": pair[kind == "value"] for n, pair in pairs for kind in ("name", "value")
+    }
+
+
+def _tests(of: _List, which: Filter) -> str:
+    """The conditions of a filter."""
+    tests = {
+        "queue": "queue = %(queue)s",
+        "handler": OF_HANDLER,
+        "tenant": "tenant = %(tenant)s",
+        "state": f"{of.state} = %(state)s",
+        "job": f"{of.key} = %(job)s",
+        "tick": "scheduled_for = %(tick)s",
+        "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
+        "cause": f"{CAUSE} = %(cause)s",
+        "error": f"strpos(lower({of.errors}), lower(%(error)s)) > 0",
+        "since": f"{of.at} >= %(since)s",
+        "until": f"{of.at} <= %(until)s",
+    }
+    return " and ".join(test for name, test in tests.items() if getattr(which, name) not in (None, {})) or "true"
+
+
+def _columns(kind: RowKind) -> dict[str, str]:
+    def expression(name: str) -> str:
+        return tick(name) if name.endswith("_at") else _EXPRESSIONS.get(name, name)
+
+    return {name: expression(name) for name in COLUMNS[kind].split()}
+
+
+def _page(day: str, first: int) -> Steps[Page]:
+    """A page of a day's table in storage order, from block `first` on. The rows of a past day never change or move."""
+    table = f"rota.history_{date.fromisoformat(day):%Y%m%d}"
+    ((there, blocks),) = yield Query(EXTENT, {"table": table})
+    if not there:
+        raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
+    last = min(first + BLOCKS, blocks)
+    within = f"{table} where ctid >= %(first)s::tid and ctid < %(last)s::tid"
+    rows = yield from _read(_columns("history"), within, {"first": f"({first},0)", "last": f"({last},0)"})
+    return Page(rows, str(last) if last < blocks else None)
+
+
+class _Total(NamedTuple):
+    n: int
+    estimated: bool
+
+
+def _count(table: str, where: str = "true") -> Steps[_Total]:
+    ((n,),) = yield Query(f"select count(*)::int from (select from rota.{table} where {where} limit {COUNTED + 1}) x")
+    return (yield from _total(table, n))
+
+
+def _total(table: str, n: int) -> Steps[_Total]:
+    """The number of rows, or the planner's estimate if there are more than COUNTED."""
+    if n <= COUNTED:
+        return _Total(n, estimated=False)
+    ((estimate,),) = yield Query("select reltuples::bigint from pg_class where oid = %s::regclass", [f"rota.{table}"])
+    return _Total(max(n, int(estimate)), estimated=True)
+
+
+def _count_jobs(walk: _Walk, queues: Sequence[str]) -> Steps[tuple[dict[str, int], list[str]]]:
+    """The numbers of scheduled, paused and due jobs, and the names of the estimated ones."""
+    paused, held = (yield from _count("job", "paused")), (yield from _count("job", "held and not paused"))
+    ((waiting,),) = yield Query(STATUS_SCHEDULED, {**walk.lanes(queues), "each": COUNTED + 1})
+    scheduled = yield from _total("job", waiting + paused.n + held.n)
+    ((due,),) = yield Query(STATUS_DUE, {**walk.lanes(queues), "each": COUNTED + 1})
+    if due > COUNTED:  # extrapolate from partition 1: ids spread evenly, and it has no schedules
+        ((sample,),) = yield Query(STATUS_DUE, {**walk.lanes(queues, parts=[1]), "each": 10 * COUNTED})
+        due = max(due, PARTITIONS * sample)
+    totals = {"scheduled": scheduled, "paused": paused, "due": _Total(due, estimated=due > COUNTED)}
+    estimated = [f"jobs.{name}" for name, total in totals.items() if total.estimated]
+    return {name: total.n for name, total in totals.items()}, estimated
+
+
+class _Walk(NamedTuple):
+    """Lanes and their low watermarks, below which no job is left.
+
+    owners: the scheduler of each partition.
+    seen: each scheduler's low watermarks by queue. Lanes without one are read from the start.
+    """
+
+    owners: Mapping[int, int]
+    seen: Mapping[int, Mapping[str, str]]
+
+    def lanes(self, queues: Sequence[str], parts: Sequence[int] = range(PARTITIONS)) -> dict[str, str]:
+        """Returns the lanes of these queues and partitions as parameters for a query."""
+        pairs = [(part, queue) for part in parts for queue in queues]
+        lows = [self.seen.get(self.owners.get(part, 0), {}).get(queue, "-infinity") for part, queue in pairs]
+        return {"parts": array(p for p, _ in pairs), "queues": quoted(q for _, q in pairs), "lows": array(lows)}

@@ -1,0 +1,125 @@
+"""Events: triggers store them in `rota.event`, in the transaction of the change that they report, and a scheduler publishes them.
+
+The trigger of an event is named after its type, and exists only while the event is on. So an event that is off costs nothing, and no
+statement of Rota knows about events. Some events are rare and always on: `run.dead` has its trigger from a migration.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.store.postgres.fragments import array, tick
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.values import ALWAYS_ON, Event, EventView
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+BATCH = 500
+"""The most events that a scheduler publishes at a time."""
+MOST = 1_000_000
+"""The most events that wait for long, about 200 MB. Housekeeping deletes the oldest ones above this number."""
+
+_PAUSED, _RESUMED = "new.paused and not old.paused", "old.paused and not new.paused"
+TRIGGERS = {
+    "job.submitted": ("insert", "job", "true"),
+    "job.updated": ("update", "job", "new.version <> old.version"),
+    "job.paused": ("update", "job", _PAUSED),
+    "job.resumed": ("update", "job", _RESUMED),
+    "job.cancelled": ("insert", "history", "new.outcome = 'cancelled' and new.claimed_at is null"),
+    "run.started": ("update", "run", "new.state = 'running' and old.state <> 'running'"),
+    # A snooze, a release and the loss of a worker give the attempt back.
+    "run.failed": ("update", "run", "old.state = 'running' and new.state = 'retrying' and new.attempt = old.attempt"),
+    "run.succeeded": ("insert", "history", "new.outcome = 'succeeded'"),
+    "run.cancelled": ("insert", "history", "new.outcome = 'cancelled' and new.claimed_at is not null"),
+    "run.skipped": ("insert", "history", "new.outcome = 'skipped'"),
+    "run.expired": ("insert", "history", "new.outcome = 'expired'"),
+    "run.redriven": ("insert", "run", "new.lineage is not null"),
+    "run.discarded": ("insert", "history", "new.outcome = 'discarded'"),
+    "queue.paused": ("update", "queue", _PAUSED),
+    "queue.resumed": ("update", "queue", _RESUMED),
+}
+"""The events that can be switched on. A change to a row of this table causes the event if the condition holds."""
+
+# A trigger needs a lock that conflicts with all writes to its table. While this waits for the lock, writes wait behind it, so it
+# gives up soon and lets them pass before the next try.
+SWITCH = """
+do $switch$ begin
+  set local lock_timeout = '300ms';
+  for n in 1..20 loop
+    begin
+      {};
+      return;
+    exception when lock_not_available then
+      perform pg_sleep(0.5);
+    end;
+  end loop;
+  raise exception 'other transactions have used rota.{} for 15 s: try again when they have ended';
+end $switch$
+"""
+ON = """
+select t.tgname::text from pg_trigger t join pg_class c on c.oid = t.tgrelid
+where c.relnamespace = 'rota'::regnamespace and not t.tgisinternal
+"""
+WAITING = "select count(*)::int, extract(epoch from clock_timestamp() - min(at))::float8 from rota.event"
+
+# A scheduler without a connection to the broker leaves this to the others.
+NEXT = f"""
+select number, type, {tick("at")}, job_id::text, {tick("scheduled_for")}, name, queue, handler, tenant, attempts, reason
+from rota.event
+where %(member)s = (
+  select min(id) from rota.member
+  where kind = 'scheduler' and state = 'live' and not coalesce(stats -> 'degraded' ?| array['broker', 'broker_blocked'], false))
+order by number limit {BATCH}
+"""
+PUBLISHED = "delete from rota.event where number = any(%s::bigint[])"
+
+DROP = f"""
+with gone as (
+  delete from rota.event where number <= (select number from rota.event order by number desc offset {MOST} limit 1) returning 1
+)
+select count(*)::int from gone
+"""
+
+
+class EventStatements:
+    """Events that wait to be published."""
+
+    @transaction(single=True)
+    def events(self, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
+        """Switches types of events on or off. Returns the state of each type, and how many events wait."""
+        view = yield from event_view()
+        if not switch:
+            return view
+        for name, wanted in switch.items():
+            change, table, condition = TRIGGERS[name]
+            if wanted and view.types[name] == "off":
+                how = f"for each row when ({condition}) execute function rota.add_{table}_event('{name}')"
+                yield Query(SWITCH.format(f'create trigger "{name}" after {change} on rota.{table} {how}', table))
+            elif not wanted and view.types[name] == "on":
+                yield Query(SWITCH.format(f'drop trigger "{name}" on rota.{table}', table))
+        return (yield from event_view())
+
+    @transaction(single=True, again=True)
+    def next_events(self, member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
+        """Deletes published events, and returns the next ones. Returns none if another scheduler has to publish them."""
+        if published:
+            yield Query(PUBLISHED, [array(published)])
+        return [Event(*row) for row in (yield Query(NEXT, {"member": member}))]
+
+
+def event_view() -> Steps[EventView]:
+    """The state of each type, and how many events wait."""
+    on = {name for (name,) in (yield Query(ON))}
+    (waiting,) = yield Query(WAITING)
+    states = {name: "on" if name in on else "off" for name in TRIGGERS}
+    return EventView({**dict.fromkeys(ALWAYS_ON, "always"), **states}, *waiting)
+
+
+@transaction()
+def drop_excess() -> Steps[list[str]]:
+    """Deletes the oldest events if too many wait. Returns lines for the log."""
+    ((dropped,),) = yield Query(DROP)
+    return (
+        [f"events: more than {MOST:,} wait to be published, so the oldest {dropped:,} are dropped"] if dropped else []
+    )

@@ -1,0 +1,76 @@
+"""Members: how processes join, send heartbeats and leave."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from psycopg.types.json import Jsonb
+from rota.sched.store.postgres import versions
+from rota.sched.store.postgres.fragments import WAKE_CHANNEL, tick
+from rota.sched.store.postgres.jobs.claim import SchedulingStatements
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.store.values import NewMember
+
+
+_DAY = "to_char(clock_timestamp() at time zone 'utc', 'YYYY-MM-DD')"
+_WITH_DAY = f"jsonb_build_object('day', {_DAY}) || %s"
+BEAT = f"""
+update rota.member set beat_at = clock_timestamp(), stats = {_WITH_DAY},
+  watermark = greatest(watermark, coalesce(%s, watermark))
+where id = %s and state = 'live' returning {tick("clock_timestamp()")}
+"""
+
+
+class MemberStatements(SchedulingStatements):
+    """Members. Only sweeps decide whether a lease has expired, and they use the store's clock."""
+
+    @transaction()
+    def join(self, new: NewMember) -> Steps[int]:
+        """Adds a process as a live member and returns its new id.
+
+        Notifies the schedulers, which then divide the partitions again.
+        """
+        rows = yield Query(
+            "insert into rota.member (kind, host, pid, version, lease_s) values (%s, %s, %s, %s, %s) returning id",
+            [new.kind, new.host, new.pid, new.version, new.lease],
+        )
+        yield Query(f"notify {WAKE_CHANNEL}")
+        return int(rows[0][0])
+
+    @transaction(single=True, again=True)
+    def beat(self, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
+        """Records a heartbeat with the member's figures and, for a scheduler, its confirmed watermark. Returns the store's time.
+
+        The store adds its current day to the figures. Returns None if the member is no longer live. A heartbeat never revives a
+        member. It must drop all its work and join under a new id.
+        """
+        lows = self.schedulers[member].due.lowest if member in self.schedulers else {}
+        rows = yield Query(BEAT, [Jsonb({**stats, "seen": lows} if lows else dict(stats)), watermark, member])
+        return rows[0][0] if rows else None
+
+    @transaction()
+    def leave(self, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None) -> Steps[None]:
+        """Ends a membership. Other schedulers take over its partitions at once.
+
+        This waits for a claim or begin of the member that is still open, so nothing commits after it.
+        """
+        yield Query("select id from rota.member where id = %s for update", [member])
+        yield Query(
+            "update rota.member set state = 'left', ended_at = clock_timestamp(), wakes_at = null, "
+            f"stats = coalesce({_WITH_DAY}, stats), watermark = greatest(watermark, coalesce(%s, watermark)) "
+            "where id = %s and state = 'live'",
+            [None if stats is None else Jsonb(dict(stats)), watermark, member],
+        )
+        yield Query(f"notify {WAKE_CHANNEL}")
+
+    @transaction()
+    def identity(self) -> Steps[str]:
+        """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
+        for (version,) in (yield Query(versions.VERSION)):
+            versions.require(version)
+        rows = yield Query("select id::text from rota.store")
+        return str(rows[0][0])

@@ -1,0 +1,104 @@
+"""Drops old history, expired idempotency keys and old members.
+
+A day of history is dropped with its table. DROP TABLE briefly needs an exclusive lock on all of history. While it waits for a
+reader, ending runs wait behind it. So a day stays if a transaction older than a second has history open, and DROP TABLE waits
+at most 0.1 s for its lock.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from psycopg import errors
+from rota.sched.base.durations import duration_text
+from rota.sched.base.errors import RotaError
+from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.history_days import AHEAD, DAY, TABLES, make_days, older_than
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.store.protocol import AsyncLink
+
+KEYS_AT_ONCE = 5_000
+
+FORGET_MEMBERS = "delete from rota.member where state <> 'live' and ended_at < clock_timestamp() - interval '2 days'"
+
+FORGET_KEYS = """
+delete from rota.key where ctid = any(array(
+  select ctid from rota.key where until < clock_timestamp() order by until limit %s for update skip locked))
+returning 1
+"""
+
+STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"
+
+# Members that end runs also lock history, but for less than a second. Postgres may hide the start of another user's session.
+READER = f"""
+select concat('session ', a.pid, ' (', coalesce(nullif(a.application_name, ''), 'unnamed'), ', user ', a.usename,
+  ') may still read it', ', in a transaction since ' || {tick("a.xact_start")})
+from pg_locks l join pg_stat_activity a on a.pid = l.pid
+where l.granted and l.relation = any(array['rota.history'::regclass::oid, to_regclass('rota.history_' || %s)::oid])
+  and a.datname = current_database() and a.pid <> pg_backend_pid() and (a.xact_start < clock_timestamp() - interval '1 s') is not false
+order by a.xact_start limit 1
+"""
+
+NOTE = """
+update rota.duty set ran_at = clock_timestamp(), told = jsonb_build_object('keep_s', %s::float8, 'why', %s::jsonb)
+where name = 'retention'
+"""
+
+
+async def drop_history(link: AsyncLink, keep: float) -> list[str]:
+    """Creates tables for the next days, and drops days that ended more than `keep` seconds ago, expired keys and old members."""
+    while await link.run(_forget()) == KEYS_AT_ONCE:
+        pass
+    lines, why = [], {}
+    for day in await link.run(old_days(keep)):
+        reason = await _drop(link, day)
+        if reason is None:
+            lines.append(f"history: day {day} ended more than {duration_text(keep)} ago: dropped")
+        else:
+            lines.append(f"history: day {day} should be dropped, but is still there: {reason}")
+            why[day] = reason
+    await link.run(_note(keep, why))
+    return lines
+
+
+async def _drop(link: AsyncLink, day: str) -> str | None:
+    """Drops a day. Returns the reason if it has to stay."""
+    try:
+        return await link.run(_drop_unread(day))
+    except RotaError as error:
+        busy = isinstance(error.__cause__, errors.LockNotAvailable)
+        return "it was in use just now" if busy else str(error)
+
+
+@transaction()
+def _drop_unread(day: str) -> Steps[str | None]:
+    if readers := (yield Query(READER, [day])):
+        return str(readers[0][0])
+    yield Query("set local lock_timeout = '100ms'")
+    yield Query(f"drop table if exists rota.history_{day}")
+    return None
+
+
+@transaction()
+def _forget() -> Steps[int]:
+    """Deletes old members and a batch of expired keys. Returns the number of keys."""
+    yield Query(FORGET_MEMBERS)
+    return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
+
+
+@transaction()
+def old_days(keep: float) -> Steps[list[str]]:
+    """The days (YYYYMMDD) that should be dropped, the oldest first."""
+    yield from make_days(0, AHEAD)
+    return [day for (day,) in (yield Query(STALE, [keep]))]
+
+
+@transaction()
+def _note(keep: float, why: Mapping[str, str]) -> Steps[None]:
+    """Stores how long history is kept, and why some days could not be dropped, for `rota status`."""
+    yield Query(NOTE, [keep, json.dumps(why)])

@@ -1,0 +1,253 @@
+"""Sweeps: schedulers find dead members, and the runs that need help.
+
+Every scheduler sweeps with each heartbeat. A sweep declares silent members dead, returns the runs of dead workers to the queue,
+publishes runs again if their message is lost, and ends runs that are too late to begin.
+
+The statements of a sweep commit one by one. Each identifies its runs by dispatch number or fence, and skips locked rows. Two
+schedulers can therefore sweep at the same time. If a scheduler dies halfway, the next sweep does the rest.
+
+The row `recovery` of `rota.duty` stores the time of the last sweep (`ran_at`), the time of the last scan of the runs
+(`looked_at`), and the low watermark where the next scan starts (`low`).
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING
+
+from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import Death
+from rota.sched.model.run import DOUBTS, LOST_MESSAGES, STEP_SECONDS
+from rota.sched.model.states import lose
+from rota.sched.store.postgres.fragments import (
+    ALIVE,
+    DEAD,
+    DEATH,
+    DIED_AGAIN,
+    HELD,
+    PAST,
+    SAME_RUN,
+    WAKE_CHANNEL,
+    tick,
+    with_error,
+)
+from rota.sched.store.transaction import Query, Rows, Steps, transaction
+from rota.sched.store.values import Swept
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+PORTION = 5000
+"""The most runs that one sweep moves."""
+
+# Rota's own transactions are shorter, because the server limits their statements and the pauses in between.
+_SETTLED = "turn.at - interval '5 min'"
+
+# This is one statement, so that no time passes between the check of the last sweep and the verdict. FOR UPDATE conflicts with
+# the lock that a claim or begin holds on its member. Such a member is skipped, and the next sweep checks it.
+TURN = f"""
+with turn as materialized (
+  select d.low, d.ran_at, now.at, abs(extract(epoch from now.at - d.ran_at)) > %(lease)s as paused,
+    coalesce(abs(extract(epoch from now.at - d.looked_at)) >= %(after)s / 4, true) or exists (
+      select from rota.member m where m.state <> 'live' and m.ended_at > d.looked_at - interval '10 s') as scan
+  from rota.duty d cross join (select clock_timestamp() as at) now
+  where d.name = 'recovery' for update of d skip locked
+),
+late as materialized (
+  select m.id from turn join rota.member m
+    on not turn.paused and m.state = 'live' and m.beat_at < turn.at - make_interval(secs => %(lease)s)
+  order by m.id for update of m skip locked
+),
+dead as (
+  update rota.member m set state = 'dead', ended_at = turn.at from turn, late
+  where m.id = late.id and m.beat_at < turn.at - make_interval(secs => %(lease)s) returning m.id
+),
+spared as (
+  update rota.member m set beat_at = turn.at from turn
+  where turn.paused and m.state = 'live' and abs(extract(epoch from turn.at - m.beat_at)) > %(lease)s / 2
+),
+set_back as (
+  update rota.duty d set ran_at = greatest(d.ran_at, turn.ran_at) from turn
+  where d.name = 'retention' and turn.ran_at > turn.at + interval '{STEP_SECONDS} s'
+),
+took as (
+  update rota.duty d set ran_at = turn.at, looked_at = case when turn.scan then turn.at else d.looked_at end,
+    low = case when turn.scan then least({_SETTLED}, (
+      select r.claimed_at from rota.run r
+      where r.claimed_at >= case when turn.low <= {_SETTLED} then turn.low else '-infinity' end and r.claimed_at < {_SETTLED}
+        and r.ready_at is distinct from {HELD}
+      order by r.claimed_at limit 1)) else d.low end
+  from turn where d.name = 'recovery'
+)
+select turn.scan, array(select id from dead order by id) from turn
+"""
+"""Returns whether to scan the runs, and the newly dead members. Returns no row if another scheduler is running this statement.
+
+- If the last sweep was more than a lease ago, members may have been unable to send heartbeats. All members whose last heartbeat
+  is old, or in the future, get a new lease.
+- If the last sweep is in the future, the clock was set back. Housekeeping gets that time, because it may not have seen it.
+- A scan of the runs is due after a member has ended, and every `after / 4` seconds.
+- Each scan moves `low` up to the first run that is alive (see ALIVE).
+"""
+
+# The message of a run is `missing` if a worker should have received it long ago: its queue is empty, or a worker began a run
+# that was published `after` seconds later, or the time of a retry has passed. Runs that a live scheduler may still be
+# publishing are skipped. By rule 7 the wait doubles each time, or a run could overtake its own slow message again and again.
+#
+# This statement only reads. If it also changed the runs, it could combine an old view of the members with a new version of a
+# run, and take the run from its new owner.
+LOST = f"""
+with newest as materialized (
+  select queue, max(coalesce(dispatched_at, claimed_at)) as at from rota.run where state = 'running' and {ALIVE} group by queue
+),
+alive as materialized (
+  select r.job_id, r.scheduled_for, r.dispatch, r.fence, r.losses, r.cancel_requested, case
+    when r.state = 'running' then case when w.id is null then 'lost' end
+    when r.expires_at <= t.at then 'expire'
+    when r.ready_at is not null then null
+    when s.state = 'live' and r.dispatch > s.watermark then null
+    when r.state = 'retrying' then case when r.retry_at < t.at - t.wait then 'missing' end
+    when s.id is null or r.dispatch > s.watermark then 'adopt'
+    when t.sent < t.at - t.wait and (r.queue = any(%(empty)s::text[]) or exists (
+      select from newest n where n.queue = r.queue and n.at > t.sent + make_interval(secs => %(after)s))) then 'missing'
+  end as why
+  from rota.run r
+  left join rota.member w on w.id = r.owner and w.state = 'live'
+  left join rota.member s on s.id = r.scheduler
+  cross join lateral (
+    select clock_timestamp() as at, coalesce(r.dispatched_at, r.claimed_at) as sent,
+      make_interval(secs => %(after)s * (1 << least(r.audits, 10))) as wait) t
+  where r.{ALIVE}
+  union all
+  select job_id, scheduled_for, dispatch, fence, losses, cancel_requested, 'expire' from rota.run
+  where ready_at = {HELD} and expires_at <= clock_timestamp()
+)
+select job_id::text, scheduled_for, dispatch, fence, why, losses, cancel_requested
+from alive where why is not null order by alive.job_id, scheduled_for limit {PORTION}
+"""
+
+AGAIN = "update rota.duty set looked_at = null where name = 'recovery'"
+
+
+def _locked(refs: str) -> str:
+    """Selects the given runs as `x`, except those that another transaction has locked."""
+    return f"""
+with x as materialized (
+  select r.job_id as id, r.scheduled_for as tick from rota.run r, unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]{refs}
+  order by x.id, x.tick for update of r skip locked
+)"""
+
+
+_RUNNING = f", %(fences)s::bigint[]) x(id, tick, fence) where {SAME_RUN} and r.fence = x.fence and r.state = 'running'"
+_WAITING = f""", %(dispatches)s::bigint[]) x(id, tick, dispatch)
+  where {SAME_RUN} and r.dispatch = x.dispatch and r.state in ('waiting', 'retrying')"""
+_LATE = f") x(id, tick) where {SAME_RUN} and r.expires_at <= (select clock_timestamp()) and r.state <> 'running'"
+_LIVES_ON = _locked(f"{_RUNNING} and not r.cancel_requested")
+
+
+def _end(refs: str, outcome: str, reason: str) -> str:
+    return f"""{_locked(refs)},
+gone as (delete from rota.run r using x where {SAME_RUN} returning r.*),
+past as (
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
+  select {PAST}, clock_timestamp(), '{outcome}', {reason}, errors from gone
+)
+select job_id::text, {tick("scheduled_for")} from gone
+"""
+
+
+CANCEL = _end(f"{_RUNNING} and r.cancel_requested", "cancelled", "coalesce(cancel_reason, 'cancelled') || %(how)s")
+EXPIRE = _end(
+    _LATE,
+    "expired",
+    "'expired: it could not begin within ' || round(extract(epoch from expires_at - due_at), 3)::float8 || ' s of its due time'",
+)
+
+_WORKER_LOST = """jsonb_build_object('attempt', r.attempt, 'type', 'WorkerLost',
+  'message', concat('worker ', r.owner, ' was lost'), 'interruption', true)"""
+
+REQUEUE = f"""{_LIVES_ON}
+update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + 1, attempt = attempt - 1,
+  errors = {with_error("r.errors", _WORKER_LOST)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
+"""
+
+POISON = f"""{_LIVES_ON},
+gone as (delete from rota.run r using x where {SAME_RUN} returning r.*),
+died as (
+  insert into rota.dead ({DEAD}, died_at, reason, errors)
+  select {DEAD.replace("attempt, losses", "attempt - 1, losses + 1")}, clock_timestamp(),
+    'poison: ' || losses + 1 || ' workers were lost while they ran it', {with_error("r.errors", _WORKER_LOST)} from gone r
+  {DIED_AGAIN} returning *
+)
+select {DEATH} from died
+"""
+
+# A retry keeps its time. Runs with another dispatch number have another message, and running ones need none. A run with limits gives up
+# its slot, so its message must not begin it any more.
+_MESSAGE_LOST = "jsonb_build_object('attempt', r.attempt + 1, 'type', 'MessageLost', 'message', %(lost_message)s::text, 'interruption', true)"
+READY = f"""{_locked(_WAITING)}
+update rota.run r set ready_at = least(r.ready_at, greatest(clock_timestamp(), r.retry_at)),
+  dispatch = case when r.limits is null then r.dispatch else 0 end,
+  errors = {with_error("r.errors", _MESSAGE_LOST)}, audits = least(r.audits + %(doubts)s, {DOUBTS}) from x where {SAME_RUN} returning 1
+"""
+
+_MOVES = {
+    "lose": REQUEUE,
+    "cancel": CANCEL,
+    "poison": POISON,
+    "expire": EXPIRE,
+    "adopt": READY,
+    "missing": READY,
+}
+
+
+class DutyStatements:
+    """Sweeps, and the redispatch of dead-lettered runs."""
+
+    @transaction(pinned=True, single=True, again=True)
+    def sweep(self, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
+        """Declares silent members dead, and moves runs that lost their worker or message or are too late to begin.
+
+        Nothing else declares members dead. If there is nothing to do, a sweep is a single statement.
+        """
+        turn = yield Query(TURN, {"lease": lease, "after": after})
+        if not turn or turn == [(False, [])]:
+            return Swept()
+        found = yield Query(LOST, {"empty": list(empty), "after": after})
+        moves: dict[str, Rows] = defaultdict(list)
+        for *ref, why, losses, cancel_requested in found:
+            moves[lose(losses, cancel_requested=cancel_requested) if why == "lost" else why].append(tuple(ref))
+        done: dict[str, Rows] = defaultdict(list)
+        for event, refs in moves.items():
+            done[event] = yield Query(_MOVES[event], _named(refs, event))
+        if len(found) == PORTION or sum(map(len, done.values())) < len(found):
+            yield Query(AGAIN)  # the next sweep takes the rest
+        if turn[0][1] or any(done.values()):  # other schedulers have new partitions, or runs to publish
+            yield Query(f"notify {WAKE_CHANNEL}")
+        deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in done["poison"]]
+        return Swept.of(turn[0][1], {event: len(rows) for event, rows in done.items()}, deaths)
+
+    @transaction(pinned=True)
+    def redispatch(self, refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
+        """Publishes the runs of dead-lettered messages again. `refs` are (key, dispatch number).
+
+        Returns the number of runs. Skips runs that have ended, are running, or have another dispatch number.
+        """
+        return len((yield Query(READY, _named([(*key, dispatch, None) for key, dispatch in refs], "given up"))))
+
+
+def _named(refs: Rows, event: str) -> dict[str, object]:
+    """Returns the parameters of a statement in `_MOVES`. `refs` are rows of job, tick, dispatch number and fence.
+
+    If messages seem to be lost, each doubt doubles the time until the next one.
+    """
+    ids, ticks, dispatches, fences = ([row[n] for row in refs] for n in range(4))
+    return {
+        "ids": ids,
+        "ticks": ticks,
+        "dispatches": dispatches,
+        "fences": fences,
+        "how": " (its worker was lost meanwhile)",
+        "doubts": int(event == "missing"),
+        "lost_message": LOST_MESSAGES.get(event),
+    }
