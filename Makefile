@@ -2,7 +2,7 @@
 
 PYTHON ?= python3
 VENV := .venv/bin
-SERVICES := $(PYTHON) compose/services.py
+SERVICES := $(PYTHON) tools/services.py
 # Options for pytest, for example: make test TESTS="tests/unit -k cron"
 TESTS ?=
 # Number of parallel tests. It can exceed the number of cores, because most tests wait for servers and clocks.
@@ -41,10 +41,10 @@ upgrade: setup ## lock and install the newest versions that pyproject.toml allow
 	@$(SERVICES) setup
 
 up: setup ## start servers, two schedulers and two workers in the background, print their URLs
-	@$(VENV)/python compose/stack.py up
+	@$(VENV)/python tools/stack.py up
 
 down: python ## stop what `make up` started
-	@$(PYTHON) compose/stack.py down
+	@$(PYTHON) tools/stack.py down
 
 demo: python ## run real jobs for half a minute while processes are killed, without servers (STACK=servers: on Postgres and RabbitMQ)
 	@$(SERVICES) demo "$(STACK)"
@@ -74,20 +74,20 @@ test-upgrade: setup ## run the integration tests of the previous release on this
 	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(SERVICES) run -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
 docs: tools ## build the documentation site in build/site
-	@$(VENV)/python docs/site/build.py build/site
+	@$(VENV)/python tools/docs_site/build.py build/site
 	@echo "open build/site/index.html"
 
 release: setup ## build the wheel and sdist in dist, check them, try them on each Python of this machine (publishes nothing)
-	@$(VENV)/python .ci/release.py dist --install
+	@$(VENV)/python tools/release.py dist --install
 
 reference: tools ## write the pages of docs/reference that are generated from the code
-	@$(VENV)/python docs/reference/build.py
+	@$(VENV)/python tools/reference.py
 
 screenshots: setup ## take the screenshots of the console for the README
-	@$(SERVICES) run -- $(VENV)/python docs/screenshots/take.py
+	@PYTHONPATH="$(CURDIR)/bench" $(SERVICES) run -- $(VENV)/python tools/screenshots/take.py
 
-model: python ## check the protocol in every order of its steps (CASES="names", see docs/model)
-	@$(PYTHON) -B docs/model/cases.py $(CASES)
+model: python ## check the protocol in every order of its steps (CASES="names", see tests/model)
+	@$(PYTHON) -B tests/model/cases.py $(CASES)
 
 mutants: setup ## introduce deliberate bugs one by one and check that the tests fail (MUTANTS="names")
 	@$(SERVICES) run -- $(VENV)/python tests/mutants/run.py $(MUTANTS)
@@ -98,21 +98,21 @@ bench: setup ## run the benchmarks of docs/explanation/performance.md (BENCH="pi
 lint: tools view ## run ruff, mypy and the import contracts
 	@$(VENV)/ruff check .
 	@$(VENV)/ruff format --check .
-	@MYPYPATH=.rota/lint:compose $(VENV)/mypy -p rota
-	@MYPYPATH=.rota/lint:compose $(VENV)/mypy compose
-	@MYPYPATH=.rota/lint:compose $(VENV)/mypy tests/chaos/run.py
-	@MYPYPATH=.rota/lint:compose:bench $(VENV)/mypy bench/*.py
+	@MYPYPATH=.rota/lint $(VENV)/mypy -p rota
+	@MYPYPATH=.rota/lint:tools $(VENV)/mypy compose/demo tools/*.py tools/servers tools/docs_site
+	@MYPYPATH=.rota/lint:tools:compose/demo $(VENV)/mypy tests/chaos/run.py
+	@MYPYPATH=.rota/lint:tools:bench $(VENV)/mypy bench/*.py
 	@PYTHONPATH=.rota/lint $(VENV)/lint-imports
 
 # Lay out the package as if it were installed, because type checkers do not follow the editable install.
 view: python
-	@$(PYTHON) .ci/package_view.py .rota/lint
+	@$(PYTHON) tools/package_view.py .rota/lint
 
 format: tools ## format the code and apply ruff's safe fixes
 	@$(VENV)/ruff format .
 	@$(VENV)/ruff check --fix .
 
 clean: python ## stop all processes, remove .venv, .rota and all build files
-	@$(PYTHON) compose/stack.py clean
+	@$(PYTHON) tools/stack.py clean
 	@rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage
 	@find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -24,26 +24,23 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import psycopg
+from handlers import app, live, noop
 from rich.console import Console
 from rich.table import Table
-
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "compose"))
-
-from handlers import app, live, noop  # noqa: E402 - the servers below are found by the line above
-from rota import Client  # noqa: E402
-from servers import Missing, NotReady, Services  # noqa: E402
-from servers.cluster import Cluster  # noqa: E402
-from servers.databases import create_database, drop_database  # noqa: E402
-from servers.management import Management  # noqa: E402
-from servers.postgres import Postgres  # noqa: E402
-from servers.rabbitmq4 import RabbitMQ4  # noqa: E402
+from rota import Client
+from servers import Missing, NotReady, Services
+from servers.cluster import Cluster
+from servers.databases import create_database, drop_database
+from servers.management import Management
+from servers.postgres import Postgres
+from servers.rabbitmq4 import RabbitMQ4
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from rota.sched.model.job import Call
 
+ROOT = Path(__file__).resolve().parent.parent
 NAME = "rota_bench"
 QUEUE = app.name
 ROTA = str(Path(sys.executable).parent / "rota")

@@ -34,18 +34,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import common
 import psycopg
-
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "compose"))
-
-import common  # noqa: E402 - the servers below are found by the line above
-from servers import Missing, venv  # noqa: E402
+from servers import Missing, venv
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
 
+ROOT = Path(__file__).resolve().parent.parent
 NAME = "rota_bench_peers"
 HERE = ROOT / "bench"
 OURS = Path(sys.executable).parent

@@ -29,6 +29,6 @@ CMD ["rota", "--help"]
 
 # The demo app of compose.yaml.
 FROM rota AS demo
-COPY compose/app.py compose/rights.py ./
-COPY compose/servers/management.py servers/
+COPY compose/demo/app.py compose/demo/rights.py ./
+COPY tools/servers/management.py servers/
 ENV ROTA_APP=app:app

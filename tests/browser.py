@@ -5,15 +5,16 @@ from __future__ import annotations
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
-from selenium import webdriver
-from selenium.common.exceptions import NoSuchElementException, StaleElementReferenceException, WebDriverException
-from selenium.webdriver.chrome.service import Service
+from selenium.common.exceptions import NoSuchElementException, StaleElementReferenceException
 from selenium.webdriver.common.by import By
+from servers.chromium import open_chromium
 
 from tests.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+
+    from selenium import webdriver
 
 
 class Browser:
@@ -69,23 +70,7 @@ class Browser:
 
 
 @contextmanager
-def open_browser(*, width: int = 1280, height: int = 900, dark: bool = False) -> Iterator[Browser]:
-    """Starts Chromium. Installs it if that is allowed."""
-    from servers.install import chromium_bin  # noqa: PLC0415 - compose is not on the path earlier
-
-    folder, options = chromium_bin(), webdriver.ChromeOptions()
-    options.binary_location = str(folder / "chromium")
-    for each in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--hide-scrollbars"):
-        options.add_argument(each)
-    driver = webdriver.Chrome(options=options, service=Service(str(folder / "chromedriver")))
-    try:
-        metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
-        driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
-        theme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
-        driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [theme]})
+def open_browser(**window: Any) -> Iterator[Browser]:
+    """Starts Chromium with the options of `open_chromium`."""
+    with open_chromium(**window) as driver:
         yield Browser(driver)
-    finally:
-        try:
-            driver.quit()
-        except WebDriverException:
-            driver.service.stop()

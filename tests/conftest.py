@@ -16,7 +16,6 @@ import os
 import secrets
 import signal
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -26,21 +25,18 @@ from urllib.parse import unquote, urlsplit
 import psycopg
 import pytest
 from hypothesis import HealthCheck, Phase, settings
+from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, process
+from servers.databases import create_database, drop_database
+from servers.management import Management
+from servers.postgres import quick_verifier
+from servers.rabbitmq4 import RabbitMQ4
+from servers.services import Urls
+
+from tests import trust
+from tests.vhosts import Vhosts
+from tests.waiting import BOUND
 
 ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "compose"))
-
-from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, process  # noqa: E402 - needs the path above
-from servers.databases import create_database, drop_database  # noqa: E402
-from servers.management import Management  # noqa: E402
-from servers.postgres import quick_verifier  # noqa: E402
-from servers.rabbitmq4 import RabbitMQ4  # noqa: E402
-from servers.services import Urls  # noqa: E402
-
-from tests import trust  # noqa: E402
-from tests.vhosts import Vhosts  # noqa: E402
-from tests.waiting import BOUND  # noqa: E402
-
 ASYNC_BOUND = 300.0  # seconds after which an `async def` test counts as hung
 NEXT = os.environ.get("ROTA_TEST_NEXT")
 """The program `rota` of the next release, whose `make test-upgrade` runs these tests on its schema and with its members."""

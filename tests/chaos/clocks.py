@@ -11,7 +11,7 @@ from pathlib import Path
 from servers.install import faketime_library
 
 FILE = "FAKETIME_TIMESTAMP_FILE"
-PATHS = (Path(__file__).parent / "clocked", Path(__file__).parents[2] / "compose")
+PATHS = (Path(__file__).parent / "clocked", Path(__file__).parents[2] / "compose" / "demo")
 """Folders for PYTHONPATH: a `time.sleep` that works with libfaketime, and the demo app."""
 
 

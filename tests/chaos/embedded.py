@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "compose"))
+sys.path.insert(0, str(ROOT / "compose" / "demo"))
 
 import clocks  # noqa: E402 - found by the line above, as are the others
 from embedded import Embedded, main  # noqa: E402

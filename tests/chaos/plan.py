@@ -71,7 +71,7 @@ USUAL = tuple(kind for kind in KINDS if kind != "cluster")
 
 @dataclass(frozen=True)
 class Job:
-    """A call of a handler in the demo app (compose/app.py).
+    """A call of a handler in the demo app (compose/demo/app.py).
 
     `key` identifies the effect and makes the submission idempotent. A job that is cancelled or may expire owes either its
     effect or a history row with the reason.

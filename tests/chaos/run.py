@@ -35,7 +35,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "compose"))
+sys.path.insert(0, str(ROOT / "compose" / "demo"))
 
 from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line above, as are the others
 from app import service  # noqa: E402

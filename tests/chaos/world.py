@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 FOLDER = Path(__file__).resolve().parents[2] / ".rota" / "chaos"
 RABBITMQ4 = FOLDER.parent / "rabbitmq4"
-"""The folder into which compose/servers installs RabbitMQ 4."""
+"""The folder into which tools/servers installs RabbitMQ 4."""
 IMPATIENT: dict[str, Any] = {
     "configuration": {"consumer_timeout": f"{ACK_TIMEOUT * 1000:.0f}"},
     "advanced": {"channel_tick_interval": 1000},

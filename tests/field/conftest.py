@@ -15,7 +15,7 @@ import psycopg
 import pytest
 
 from tests.conftest import BOUND, missing
-from tests.integration.conftest import COMPOSE, Fleet, fleet  # noqa: F401 - a fixture
+from tests.integration.conftest import DEMO, Fleet, fleet  # noqa: F401 - a fixture
 from tests.store.conftest import PostgresHouse, PostgresTestbed, house  # noqa: F401 - a fixture
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ class Field(Fleet):
         self.gates.mkdir()
         self.env |= {
             "ROTA_APP": "field_app:app",
-            "PYTHONPATH": f"{HERE}:{COMPOSE}",
+            "PYTHONPATH": f"{HERE}:{DEMO}",
             "FIELD_GATES": str(self.gates),
         }
         self.db.execute(TABLES)
@@ -101,7 +101,7 @@ class FleetWithClocks(Fleet):
 @pytest.fixture
 def fleet_with_clocks(store_url: str, broker_url: str, tmp_path: Path) -> Iterator[FleetWithClocks]:
     """A fleet without members, whose host clocks can be wrong."""
-    from app import prepare  # noqa: PLC0415 - compose is not on the path earlier
+    from app import prepare  # noqa: PLC0415 - only some tests need the demo app
     from servers import Missing  # noqa: PLC0415
     from servers.install import faketime_library  # noqa: PLC0415
 

@@ -30,7 +30,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "compose"))
+sys.path.insert(0, str(ROOT / "compose" / "demo"))
 
 from amqp_doors import AmqpDoor, WorkDoor  # noqa: E402 - found by the line above, as are the others
 from client_door import ClientDoor  # noqa: E402

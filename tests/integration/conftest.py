@@ -23,7 +23,7 @@ from tests.waiting import until
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-COMPOSE = Path(__file__).resolve().parents[2] / "compose"
+DEMO = Path(__file__).resolve().parents[2] / "compose" / "demo"
 BACKDATE = """
 update rota.member set beat_at = beat_at - interval '1 day'
 where pid = any(%s) and state = 'live' and beat_at > clock_timestamp() - interval '12 hours'
@@ -58,7 +58,7 @@ class Fleet:
             "ROTA_APP": "app:app",
             "ROTA_LEASE": "60",
             "ROTA_BEAT": "1",
-            "PYTHONPATH": str(COMPOSE),
+            "PYTHONPATH": str(DEMO),
         }
         self.members: list[forks.Process] = []
         self._log_paths: dict[int, Path] = {}
@@ -188,7 +188,7 @@ class Fleet:
 
 @contextmanager
 def fleet_on(store: str, broker: str, logs: Path) -> Iterator[Fleet]:
-    from app import prepare  # noqa: PLC0415 - compose is not on the path earlier
+    from app import prepare  # noqa: PLC0415 - only some tests need the demo app
 
     prepare(store)
     with closing(Fleet(store, broker, logs)) as fleet:

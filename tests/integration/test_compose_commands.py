@@ -21,6 +21,7 @@ pytestmark = pytest.mark.empty_vhost
 
 ROOT = Path(__file__).resolve().parents[2]
 COMPOSE = ROOT / "compose"
+DEMO = COMPOSE / "demo"
 ROTA = str(Path(sys.executable).parent / "rota")
 
 
@@ -50,7 +51,7 @@ def running(names: list[str], env: dict[str, str], logs: Path) -> Iterator[dict[
             command = [ROTA, *commands()[name][1:]]
             store = trust.as_role("owner" if "scheduler" in command else "worker", env["ROTA_STORE"])
             members[name] = subprocess.Popen(
-                command, env=env | {"ROTA_STORE": store}, cwd=COMPOSE, stdout=log, stderr=subprocess.STDOUT
+                command, env=env | {"ROTA_STORE": store}, cwd=DEMO, stdout=log, stderr=subprocess.STDOUT
             )
             stack.callback(members[name].wait)
             stack.callback(members[name].kill)
@@ -61,7 +62,7 @@ def environment(store: str, broker: str) -> dict[str, str]:
     path = f"{Path(ROTA).parent}{os.pathsep}{os.environ['PATH']}"
     settings = {"ROTA_STORE": store, "ROTA_BROKER": broker, "ROTA_APP": "app:app"}
     settings["ROTA_METRICS"] = f"127.0.0.1:{process.free_port()}"
-    return {**os.environ, **settings, "PATH": path, "PYTHONPATH": str(COMPOSE)}
+    return {**os.environ, **settings, "PATH": path, "PYTHONPATH": str(DEMO)}
 
 
 def healthy(env: dict[str, str]) -> bool:
@@ -92,7 +93,7 @@ def test_members_become_healthy_and_exit_cleanly_when_they_are_terminated(
     with psycopg.connect(empty_store_url) as db:  # for the tables of the demo app
         db.execute(f"grant create on schema public to {trust.role('owner')}")
     env = environment(trust.as_role("owner", empty_store_url), broker_url)
-    subprocess.run(commands()["migrate"], env=env, cwd=COMPOSE, check=True, capture_output=True)
+    subprocess.run(commands()["migrate"], env=env, cwd=DEMO, check=True, capture_output=True)
     grant_rights(empty_store_url)
     assert not healthy(env)
     names = [name for name in commands() if name != "migrate"]

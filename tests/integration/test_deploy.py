@@ -1,4 +1,4 @@
-"""The commands of the files in docs/deploy, run as systemd and Kubernetes run them."""
+"""The commands of the files in deploy/, run as systemd and Kubernetes run them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.conftest import BOUND, migrate_with_roles
 from tests.integration.conftest import fleet_on
 from tests.integration.test_monitor import read
 
-FILES = Path(__file__).parents[2] / "docs" / "deploy"
+FILES = Path(__file__).parents[2] / "deploy"
 
 
 def commands():

@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-import sys
-
 import pytest
+from app import sleep
 from rota import Client
 
-from tests.integration.conftest import COMPOSE, fleet_on
-
-sys.path.insert(0, str(COMPOSE))
-
-from app import sleep
+from tests.integration.conftest import fleet_on
 
 
 @pytest.fixture

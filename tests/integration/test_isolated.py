@@ -23,7 +23,7 @@ from rota.workers.attempt import Attempt, Job, judge
 from rota.workers.isolated import CannotStart, Isolated, ProcessDied
 
 from tests.conftest import BOUND
-from tests.integration.conftest import COMPOSE, Fleet, alive
+from tests.integration.conftest import DEMO, Fleet, alive
 from tests.waiting import until, until_async
 
 HERE = Path(__file__).parent
@@ -310,7 +310,7 @@ class IsolatedFleet(Fleet):
 
     def __init__(self, store, broker, folder):
         super().__init__(store, broker, folder)
-        self.env |= {"ROTA_APP": "isolated_app:app", "PYTHONPATH": f"{HERE}:{COMPOSE}"}
+        self.env |= {"ROTA_APP": "isolated_app:app", "PYTHONPATH": f"{HERE}:{DEMO}"}
         self.db.execute(isolated_app.TABLE)
 
     def submit(self, name, /, **args):

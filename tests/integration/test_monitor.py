@@ -19,7 +19,7 @@ from tests.conftest import BOUND, migrate_with_roles
 from tests.integration.conftest import fleet_on
 from tests.integration.test_web import console_of
 
-MONITORING = Path(__file__).parents[2] / "docs" / "monitoring"
+MONITORING = Path(__file__).parents[2] / "deploy" / "monitoring"
 
 
 def read(url):

@@ -146,7 +146,7 @@ def owner_url(store_url: str) -> str:
 def check(language: str, code: str, where: str) -> None:
     if language == "python":
         # Type checkers do not follow the editable install.
-        subprocess.run([sys.executable, ROOT / ".ci/package_view.py", ".view"], check=True)
+        subprocess.run([sys.executable, ROOT / "tools/package_view.py", ".view"], check=True)
         mypy = ["mypy", "--check-untyped-defs", "--follow-imports=silent", "--follow-untyped-imports", "-c", code]
         assert subprocess.run(mypy, env={**os.environ, "MYPYPATH": ".view"}, check=False).returncode == 0, where
     else:
@@ -235,7 +235,7 @@ def test_the_installation_works(page, folder, monkeypatch):
 
 def test_a_shell_loads_the_settings_of_the_units(folder, owner_url, broker_url):
     (commands,) = (code for code in skipped("docs/guides/deploying.md") if "set -a" in code)
-    settings = (ROOT / "docs/deploy/systemd/rota.env").read_text(encoding="utf-8")
+    settings = (ROOT / "deploy/systemd/rota.env").read_text(encoding="utf-8")
     settings = re.sub(r"postgresql://[^']+", owner_url, re.sub(r"amqps://[^']+", broker_url, settings))
     (folder / "rota.env").write_text(settings, encoding="utf-8")
     shell = Shell(folder)

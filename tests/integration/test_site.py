@@ -20,7 +20,7 @@ RESULTS = "return arguments[0].querySelector('ol')?.innerText ?? ''"
 def site(tmp_path_factory):
     """The site's folder. The build fails if a link is broken, or if a page loads anything from another host."""
     folder = tmp_path_factory.mktemp("built") / "site"
-    build = [sys.executable, str(ROOT / "docs" / "site" / "build.py"), str(folder)]
+    build = [sys.executable, str(ROOT / "tools" / "docs_site" / "build.py"), str(folder)]
     done = subprocess.run(build, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return folder

@@ -10,7 +10,7 @@ from app import effect
 from rota import Client, cron, every
 
 from tests import zone_rules
-from tests.integration.conftest import COMPOSE, fleet_on
+from tests.integration.conftest import DEMO, fleet_on
 
 DUE = "select next_run_at from rota.job where name = %s"
 AHEAD = """
@@ -26,7 +26,7 @@ def test_a_scheduler_applies_newer_zone_rules_and_notices_a_clock_that_was_set_b
         client.submit(effect.call(key="k"), every(5), name="often")
         fleet.db.execute(AHEAD)
         rules = zone_rules.release(tmp_path, "2099a", {"Europe/Paris": "Asia/Tokyo"})
-        fleet.env["PYTHONPATH"] = os.pathsep.join([str(rules), str(COMPOSE)])
+        fleet.env["PYTHONPATH"] = os.pathsep.join([str(rules), str(DEMO)])
         preview = json.loads(fleet.rota("preview", "0 9 1 7 *", "--tz", "Europe/Paris", "--json"))
         expected = datetime.fromisoformat(preview["fires"][0])
         assert fleet.value(DUE, "yearly") != expected

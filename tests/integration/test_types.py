@@ -137,7 +137,7 @@ def test_type_checkers_find_wrong_arguments_of_a_call(tmp_path):
     pytest.importorskip("mypy")
     (tmp_path / "calls.py").write_text(CALLS)
     view = tmp_path / "view"  # type checkers do not follow the editable install
-    subprocess.run([sys.executable, ROOT / ".ci/package_view.py", view], check=True)
+    subprocess.run([sys.executable, ROOT / "tools/package_view.py", view], check=True)
     command = [
         sys.executable,
         "-P",

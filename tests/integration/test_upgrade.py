@@ -49,7 +49,7 @@ def old_fleet(release, services, empty_store_url, broker_url, tmp_path):
     migrate(program, empty_store_url)
     with fleet_on(empty_store_url, broker_url, tmp_path) as fleet:
         fleet.program = program
-        fleet.env["PYTHONPATH"] = str(release / "compose")
+        fleet.env["PYTHONPATH"] = str(next((release / "compose").rglob("app.py")).parent)
         assert fleet.value(schema.VERSION) == max(migrations(release))[:4]
         yield fleet
 

@@ -48,7 +48,7 @@ def main(names: list[str]) -> int:
     found: dict[str, list[str]] = {"caught": [], "survived": [], "broken": []}
     with tempfile.TemporaryDirectory(prefix="rota-mutants-") as folder:
         view = Path(folder)
-        subprocess.run([sys.executable, ROOT / ".ci" / "package_view.py", view], check=True)
+        subprocess.run([sys.executable, ROOT / "tools" / "package_view.py", view], check=True)
         tests = sorted({test for m in chosen for test in m.tests})
         if run(view, tests) != PASSED:
             print("the tests fail without any mutation", file=sys.stderr)

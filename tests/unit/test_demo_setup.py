@@ -34,6 +34,7 @@ def programs(monkeypatch: pytest.MonkeyPatch) -> Mock:
         if command[1:3] != ["-m", "venv"]:
             return subprocess.CompletedProcess(command, mock.pip_status)
         (command[3] / "bin").mkdir(parents=True)
+        (command[3] / "lib" / "python3" / "site-packages").mkdir(parents=True)
         for name in ("python", "pip"):
             (command[3] / "bin" / name).touch()
         return subprocess.CompletedProcess(command, 0)
@@ -82,6 +83,15 @@ def test_the_demo_uses_the_main_environment_only_while_that_is_up_to_date(clone)
     assert venv.ensure_demo(clone) != clone / ".venv"
 
 
+@pytest.mark.usefixtures("programs")
+def test_every_environment_imports_from_the_tools_and_not_from_the_root(clone):
+    demo = venv.ensure_demo(clone)
+    venv.ensure(clone)
+    venv.ensure_latest(clone)
+    for folder in (demo, clone / ".venv", clone / ".rota" / "latest"):
+        assert [file.read_text() for file in folder.rglob("*.pth")] == [f"{clone / 'tools'}\n"]
+
+
 def test_an_unfinished_installation_starts_from_scratch(clone, programs):
     programs.pip_status = 1
     with pytest.raises(Missing, match="pip failed"):
@@ -101,11 +111,10 @@ def test_only_the_stack_servers_installs_and_starts_servers(stack, script, monke
     services.containers.usable.return_value = False
     services.use.return_value = nullcontext(Urls("store", "broker"))
     monkeypatch.delenv("ROTA_TEST_STORE", raising=False)
-    monkeypatch.setattr(sys, "path", [*sys.path])
     monkeypatch.setattr(venv, "ensure_demo", lambda root: root)
     monkeypatch.setattr(install.Product, "ensure", find)
     monkeypatch.setattr(foreground, "run", run)
-    demo = runpy.run_path(str(ROOT / "compose" / "services.py"))["demo"]
+    demo = runpy.run_path(str(ROOT / "tools" / "services.py"))["demo"]
     assert demo(services, Mock(stack=stack)) == 0
     assert Path(run.call_args.args[0][1]).name == script
     assert find.called == services.use.called == (stack == "servers")

@@ -1,4 +1,4 @@
-"""The files in docs/deploy: systemd and kubectl can read them, and Rota has their settings."""
+"""The files in deploy/: systemd and kubectl can read them, and Rota has their settings."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from rota.sched.base.urls import parse_broker
 from rota.sched.member.settings import Settings
 from rota.sched.store import open_store
 
-FILES = Path(__file__).resolve().parents[2] / "docs" / "deploy"
+FILES = Path(__file__).resolve().parents[2] / "deploy"
 UNITS = FILES / "systemd"
 MANIFESTS = sorted((FILES / "kubernetes").glob("*.yaml"))
 SPARE = 20.0
@@ -72,7 +72,7 @@ def test_supervisors_wait_until_members_have_drained():
 
 def test_the_commands_of_the_guide_name_units_files_and_resources_that_exist():
     """The tests have no systemd and no cluster to run these commands."""
-    guide = (FILES.parent / "guides" / "deploying.md").read_text()
+    guide = (FILES.parent / "docs" / "guides" / "deploying.md").read_text()
     systemctl, kubectl = (" ".join(re.findall(rf"(?m)^{tool} .*", guide)) for tool in ("systemctl", "kubectl"))
     assert set(re.findall(r"rota-\w+@?", systemctl)) == {unit.stem for unit in UNITS.glob("*.service")}
     applied = "".join((FILES / "kubernetes" / name).read_text() for name in re.findall(r"-f (\S+)", kubectl))

@@ -10,7 +10,7 @@ from rota.sched.store.status import DEGRADED
 ROOT = Path(__file__).resolve().parents[2]
 MOVES = [(source, target, event) for event, (sources, target) in TRANSITIONS.items() for source in sources]
 PROTOCOL = ROOT / "docs" / "explanation" / "protocol.md"
-PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "tests").rglob("*.md")])
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
@@ -47,7 +47,7 @@ def test_the_status_page_explains_every_problem():
 
 
 def test_every_alert_leads_to_its_section():
-    text = (ROOT / "docs" / "monitoring" / "alerts.yml").read_text(encoding="utf-8")
+    text = (ROOT / "deploy" / "monitoring" / "alerts.yml").read_text(encoding="utf-8")
     alerts, books = (re.findall(rf"{name}: (.+)$", text, re.MULTILINE) for name in ("alert", "runbook_url"))
     assert books == [f"docs/guides/alerts.md#{alert.lower()}" for alert in alerts]
     assert {alert.lower() for alert in alerts} <= anchors(ROOT / "docs" / "guides" / "alerts.md")
@@ -55,7 +55,9 @@ def test_every_alert_leads_to_its_section():
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda p: p.name)
 def test_paths_that_pages_mention_exist(page):
-    named = re.findall(r"`((?:sched|workers|cli|compose|tests|docs|bench)/[\w./]+)`", page.read_text(encoding="utf-8"))
+    named = re.findall(
+        r"`((?:sched|workers|cli|compose|tests|docs|bench|tools|deploy)/[\w./]+)`", page.read_text(encoding="utf-8")
+    )
     assert [name for name in named if not (ROOT / name).exists()] == []
 
 

@@ -33,7 +33,7 @@ TEXTS = {".md", ".py", ".html", ".txt", ".toml", ".yml", ".yaml", ".service", ".
 
 
 def texts() -> list[Path]:
-    folders = [ROOT / name for name in ("docs", "sched", "cli", "workers", "compose", "bench")]
+    folders = [ROOT / name for name in ("docs", "sched", "cli", "workers", "compose", "bench", "deploy", "tools")]
     files = [ROOT / "Makefile", *ROOT.glob("*.md"), *(file for folder in folders for file in folder.rglob("*"))]
     return [file for file in files if file.suffix in TEXTS and file.is_file() and "node_modules" not in file.parts]
 

@@ -1,4 +1,4 @@
-"""docs/contributing/field-cases.md and the tests of its cases refer to each other. Each of these tests quotes code that it fails without."""
+"""tests/field/field-cases.md and the tests of its cases refer to each other. Each of these tests quotes code that it fails without."""
 
 import ast
 import re
@@ -10,7 +10,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 ROWS = re.findall(
     r"^\| ([A-Z]{3}-\d\d) \| (.+?) \| (.+?) \| (.+?) \|$",
-    (ROOT / "docs" / "contributing" / "field-cases.md").read_text(encoding="utf-8"),
+    (ROOT / "tests" / "field" / "field-cases.md").read_text(encoding="utf-8"),
     re.MULTILINE,
 )
 FILES = [*(ROOT / "tests").rglob("test_*.py"), *(ROOT / "sched" / "store" / "conformance").glob("*.py")]

@@ -22,8 +22,8 @@ QUICK = (
 
 
 def test_the_model_finds_a_violation_when_a_rule_is_left_out():
-    """Most cases in docs/model/cases.py set `reconciler="off"`, because the reconciler would find the lost runs."""
+    """Most cases in tests/model/cases.py set `reconciler="off"`, because the reconciler would find the lost runs."""
     ran = subprocess.run(
-        [sys.executable, "-B", str(ROOT / "docs/model/cases.py"), *QUICK], check=False, capture_output=True, text=True
+        [sys.executable, "-B", str(ROOT / "tests/model/cases.py"), *QUICK], check=False, capture_output=True, text=True
     )
     assert ran.returncode == 0, ran.stdout

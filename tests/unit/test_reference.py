@@ -11,12 +11,13 @@ import pytest
 import typer.main
 from rota.cli.main import app
 
-FOLDER = Path(__file__).resolve().parents[2] / "docs" / "reference"
+ROOT = Path(__file__).resolve().parents[2]
+FOLDER = ROOT / "docs" / "reference"
 BLOCKS = re.findall(r"^```bash\n(.*?)^```", (FOLDER / "cli.md").read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
 
 
 def test_the_generated_reference_is_up_to_date():
-    build = [sys.executable, str(FOLDER / "build.py"), "--check"]
+    build = [sys.executable, str(ROOT / "tools" / "reference.py"), "--check"]
     done = subprocess.run(build, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
 

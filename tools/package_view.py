@@ -1,4 +1,3 @@
-# ruff: noqa: INP001 - a script
 """Lay out the package in a folder as if it were installed, with links to the source files.
 
     package_view.py FOLDER

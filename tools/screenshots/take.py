@@ -9,20 +9,16 @@ import json
 import math
 import random
 import subprocess
-import sys
 import time
 from pathlib import Path
 from urllib.parse import urlencode
 
+from common import ROTA, Bench, end, open_bench
+from rota import Client, after, cron, every
+from servers.chromium import open_chromium
+from shop import import_orders, report, send_invoice
+
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT), str(ROOT / "bench"), str(ROOT / "compose"), str(Path(__file__).parent)]
-
-from common import ROTA, Bench, end, open_bench  # noqa: E402 - the lines above make these importable
-from rota import Client, after, cron, every  # noqa: E402
-from shop import import_orders, report, send_invoice  # noqa: E402
-
-from tests.browser import open_browser  # noqa: E402
-
 SHOTS = {
     "now": ("/", False, 720),
     "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 590),  # its traceback has a path of this host
@@ -95,10 +91,10 @@ def main() -> None:
             url = json.loads(console.stdout.readline())["url"].rstrip("/")
             time.sleep(8)  # the members report their figures
             for name, (path, dark, height) in SHOTS.items():
-                with open_browser(width=1200, height=height, dark=dark) as browser:
-                    browser.open(url + path)
-                    file = Path(__file__).with_name(f"{name}.png")
-                    browser.driver.save_screenshot(str(file))
+                with open_chromium(width=1200, height=height, dark=dark) as browser:
+                    browser.get(url + path)
+                    file = ROOT / "docs" / "screenshots" / f"{name}.png"
+                    browser.save_screenshot(str(file))
                     print(file.relative_to(ROOT))
             end(console)
 

@@ -24,11 +24,10 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "compose"))
+from servers import Services, foreground, install, signals, venv
+from servers.errors import Missing, ServerError
 
-from servers import Services, foreground, install, signals, venv  # noqa: E402 - the line above makes it importable
-from servers.errors import Missing, ServerError  # noqa: E402
+ROOT = Path(__file__).resolve().parent.parent
 
 
 def setup(services: Services, options: argparse.Namespace) -> int:
@@ -104,9 +103,9 @@ def demo(services: Services, options: argparse.Namespace) -> int:
         python = str(venv.ensure_demo(ROOT) / "bin" / "python")
     env = {name: value for name, value in os.environ.items() if name != "ROTA_METRICS"}  # it needs an extra
     if stack == "embedded":
-        return foreground.run([python, str(ROOT / "compose" / "embedded.py")], env)
+        return foreground.run([python, str(ROOT / "compose" / "demo" / "embedded.py")], env)
     with services.use() as urls:
-        return foreground.run([python, str(ROOT / "compose" / "demo.py")], {**env, **urls.environment()})
+        return foreground.run([python, str(ROOT / "compose" / "demo" / "demo.py")], {**env, **urls.environment()})
 
 
 def rabbitmq4(services: Services, options: argparse.Namespace) -> int:

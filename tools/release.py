@@ -1,4 +1,3 @@
-# ruff: noqa: INP001, S603, T201 - a script
 """Build the wheel and the sdist, and check their contents. It publishes nothing.
 
 release.py FOLDER              build and check

@@ -70,7 +70,9 @@ def runtime_lock(root: Path) -> str:
 def ensure_latest(root: Path) -> None:
     """Create `.rota/latest` with Rota and the newest dependencies that pyproject.toml allows. Raises `Missing`."""
     newest = ("--upgrade", "--upgrade-strategy", "eager")
-    _install("Rota and the newest tools", Path(root).absolute() / ".rota" / "latest", *newest, "-e", f"{root}[dev]")
+    folder = Path(root).absolute() / ".rota" / "latest"
+    _install("Rota and the newest tools", folder, *newest, "-e", f"{root}[dev]")
+    _add_tools(folder, root)
 
 
 def ensure_tools(folder: Path, requirements: Path) -> None:
@@ -88,7 +90,14 @@ def _name(requirement: str) -> str:
 
 def _install_rota(folder: Path, root: Path, wanted: str) -> None:
     _install("Rota", folder, "--no-deps", "--no-build-isolation", "-e", str(root))
+    _add_tools(folder, root)
     _stamp(folder).write_text(wanted, encoding="ascii")
+
+
+def _add_tools(folder: Path, root: Path) -> None:
+    """Let the environment import from `tools`, so that the demo, the benchmarks and the tests find `servers`."""
+    for packages in folder.glob("lib/*/site-packages"):
+        (packages / "rota-tools.pth").write_text(f"{Path(root).absolute() / 'tools'}\n", encoding="utf-8")
 
 
 def _install(what: str, folder: Path, *options: str) -> None:

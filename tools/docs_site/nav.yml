@@ -43,7 +43,7 @@ nav:
       - docs/explanation/time.md
       - docs/explanation/comparison.md
       - docs/explanation/protocol.md
-      - docs/model/README.md
+      - tests/model/README.md
       - docs/explanation/performance.md
       - Performance of other queues: docs/explanation/peers.md
       - docs/explanation/*
@@ -53,3 +53,4 @@ nav:
   - Contributing:
       - docs/contributing/README.md
       - docs/contributing/*
+      - tests/field/field-cases.md

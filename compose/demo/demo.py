@@ -31,7 +31,7 @@ from servers.management import Management
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-LOGS = Path(__file__).resolve().parent.parent / ".rota" / "demo"
+LOGS = Path(__file__).resolve().parents[2] / ".rota" / "demo"
 PATIENCE = 90.0
 """Seconds to wait for the remaining jobs after the last submission."""
 ZOMBIES = 8

@@ -16,6 +16,8 @@ from urllib.parse import unquote, urlsplit
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
+FOLDERS = ("docs", "deploy")
+PAGES = ("README.md", "CHANGELOG.md", "SECURITY.md", "tests/model/README.md", "tests/field/field-cases.md")
 SHIM = "https://unpkg.com/iframe-worker/shim"
 """A script that Zensical's offline search loads from another host. `search.js` replaces it."""
 
@@ -25,12 +27,16 @@ def build(target: Path) -> None:
     with TemporaryDirectory() as folder:
         work = Path(folder)
         pages = work / "pages"  # as in the repository, so that links between the pages work
-        shutil.copytree(ROOT / "docs", pages / "docs", ignore=shutil.ignore_patterns("node_modules", "__pycache__"))
-        for name in ("README.md", "CHANGELOG.md", "SECURITY.md"):
-            shutil.copy(ROOT / name, pages)
-        shutil.copy(ROOT / "cli" / "web" / "static" / "icon.svg", pages / "docs" / "site")
-        (pages / "docs" / "site" / "nav.yml").rename(pages / ".nav.yml")
-        (pages / "docs" / "site" / "zensical.toml").rename(work / "zensical.toml")
+        for name in FOLDERS:
+            shutil.copytree(ROOT / name, pages / name, ignore=shutil.ignore_patterns("node_modules", "__pycache__"))
+        for name in PAGES:
+            (pages / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, pages / name)
+        (pages / "assets").mkdir()
+        shutil.copy(ROOT / "cli" / "web" / "static" / "icon.svg", pages / "assets")
+        shutil.copy(HERE / "search.js", pages / "assets")
+        shutil.copy(HERE / "nav.yml", pages / ".nav.yml")
+        shutil.copy(HERE / "zensical.toml", work)
         command = [sys.executable, "-m", "zensical", "build", "--strict"]
         done = subprocess.run(
             command, cwd=work, env={**os.environ, "NO_COLOR": "1"}, capture_output=True, text=True, check=False
@@ -38,7 +44,7 @@ def build(target: Path) -> None:
         if done.returncode:
             sys.exit(done.stdout + done.stderr)
         for page in (work / "site").rglob("*.html"):
-            search = os.path.relpath(work / "site" / "docs" / "site" / "search.js", page.parent)
+            search = os.path.relpath(work / "site" / "assets" / "search.js", page.parent)
             page.write_text(page.read_text(encoding="utf-8").replace(SHIM, search), encoding="utf-8")
         if found := problems(work / "site"):
             sys.exit("\n".join(found))

@@ -1,6 +1,6 @@
 # Add this to the configuration of Prometheus.
 rule_files:
-  - alerts.yml # from docs/monitoring
+  - alerts.yml # from deploy/monitoring
 
 scrape_configs:
   # Schedulers and workers (ROTA_METRICS). Several on a host use this port and the next ones.

@@ -4,7 +4,7 @@
     stack.py down    drain and stop the members, then stop the servers
     stack.py clean   stop everything and delete `.rota` with all data
 
-The members run the demo app (compose/app.py) and write their logs to `.rota/log`. If something cannot be installed or
+The members run the demo app (compose/demo/app.py) and write their logs to `.rota/log`. If something cannot be installed or
 started, the exit status is 3 and stderr has one line with the reason.
 """
 
@@ -19,18 +19,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-ROOT = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "compose"))
-
-from servers import NotReady, Services, process, signals  # noqa: E402 - the line above makes it importable
-from servers.errors import ServerError  # noqa: E402
-from servers.management import Management  # noqa: E402
+from servers import NotReady, Services, process, signals
+from servers.errors import ServerError
+from servers.management import Management
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from servers.services import Urls
 
+ROOT = Path(__file__).resolve().parent.parent
+DEMO = Path("compose", "demo")
 NAME = "rota_stack"  # the database and the vhost
 MEMBERS = {"scheduler-1": "scheduler", "scheduler-2": "scheduler", "worker-1": "worker", "worker-2": "worker"}
 READY_SECONDS = 60.0
@@ -49,7 +48,7 @@ class Stack:
         """Start the servers and members that are not running and return their settings. Raises `Missing`, `NotReady`."""
         try:
             settings = self._settings(self.services.up())
-            self._start({**os.environ, **settings, "PYTHONPATH": str(self.root / "compose")})
+            self._start({**os.environ, **settings, "PYTHONPATH": str(self.root / DEMO)})
         except BaseException:
             with signals.ignored():
                 self.down()
@@ -58,7 +57,7 @@ class Stack:
 
     def _start(self, env: Mapping[str, str]) -> None:
         self._rota(env, "migrate")
-        subprocess.run([sys.executable, str(self.root / "compose" / "app.py")], env=env, check=True)
+        subprocess.run([sys.executable, str(self.root / DEMO / "app.py")], env=env, check=True)
         # The vhost may belong to a database that was dropped since. The doctor fails because no member is running yet.
         with suppress(NotReady):
             self._rota(env, "doctor", "--take-broker")
@@ -142,7 +141,7 @@ def main(verb: str) -> int:
             if verb == "up":
                 for key, value in stack.up().items():
                     print(f"export {key}={value}")
-                print(f"export PYTHONPATH={ROOT / 'compose'}")
+                print(f"export PYTHONPATH={ROOT / DEMO}")
             else:
                 {"down": stack.down, "clean": stack.clean}[verb]()
     except ServerError as error:

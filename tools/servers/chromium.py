@@ -1,0 +1,36 @@
+"""Run Chromium without a window, for tests and screenshots. Unlike its neighbours, this module needs `.venv`."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from selenium import webdriver
+from selenium.common.exceptions import WebDriverException
+from selenium.webdriver.chrome.service import Service
+
+from servers.install import chromium_bin
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+@contextmanager
+def open_chromium(*, width: int = 1280, height: int = 900, dark: bool = False) -> Iterator[webdriver.Chrome]:
+    """Start Chromium. Install it if that is allowed."""
+    folder, options = chromium_bin(), webdriver.ChromeOptions()
+    options.binary_location = str(folder / "chromium")
+    for each in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--hide-scrollbars"):
+        options.add_argument(each)
+    driver = webdriver.Chrome(options=options, service=Service(str(folder / "chromedriver")))
+    try:
+        metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
+        driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+        theme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
+        driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [theme]})
+        yield driver
+    finally:
+        try:
+            driver.quit()
+        except WebDriverException:
+            driver.service.stop()
