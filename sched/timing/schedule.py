@@ -197,7 +197,7 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Any) -> Schedule:
         tz: the IANA time zone of the expression.
         misfire: the ticks that run after an outage or a pause. "run_latest" (default) runs only the latest missed tick,
             "run_earliest" only the earliest, "run_all" all of them in order. "skip" runs none that is later than `grace`.
-        catchup_limit: the most missed ticks that "run_all" runs. Default: 100.
+        catchup_limit: the most missed ticks that "run_all" runs. Default: 100. A number above 1,000 counts as 1,000.
         catchup_window: skips missed ticks that are older than this.
         grace: the delay after which a tick counts as missed. By default a single late tick always runs. With "skip" or a
             `catchup_window`, the default is 60 seconds.

@@ -28,6 +28,7 @@ nav:
           - SECURITY.md
           - docs/guides/history.md
           - docs/guides/coming-from.md
+          - docs/guides/crontab.md
           - docs/guides/upgrading.md
           - docs/guides/*
   - Reference:
