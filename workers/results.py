@@ -10,6 +10,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import checked_loads, clean, clean_json, for_jsonb
+from rota.sched.handlers.returns import MisfitError
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.request import JSON_LIMIT, REASON_LIMIT
 
@@ -38,7 +39,8 @@ def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
     try:
         text = _text(returns, value)
     except Exception as error:  # noqa: BLE001 - the validators and serializers of a user's class may raise anything
-        why = f"the result was not stored, because it is not JSON: {error}"
+        cause = error if isinstance(error, MisfitError) else f"it is not JSON: {error}"
+        why = f"the result was not stored, because {cause}"
         return None, clean(mask_text(why))[:REASON_LIMIT]
     size = len(text.encode("utf-8", "replace"))
     if size > JSON_LIMIT:

@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterable, Iterator
+from collections import deque
+from collections.abc import AsyncIterable, Iterable, Iterator, MappingView
 from concurrent.futures import Future
+from dataclasses import fields, is_dataclass
+from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
 from rota.sched.handlers.app import NoRetry
+from rota.sched.handlers.sameness import has_fields
 
 PLAIN = frozenset({type(None), bool, int, float, str})
 """The types of most results. They need no check."""
-_DEPTH = 4
-"""The number of nested lists and dictionaries in which `refuse` looks."""
+_DEPTH = 8
+"""The number of nested lists, dictionaries and objects in which `refuse` looks."""
+_EXECUTORS = ("concurrent.futures._base", "concurrent.futures.process")
+"""The modules of the generators that `Executor.map` returns."""
 
 
 def awaitable(value: object) -> bool:
@@ -36,19 +42,42 @@ def refuse(handler: str, value: object) -> None:
     for _ in range(_DEPTH + 1):
         inside: dict[int, object] = {}
         for each in level:
-            if isinstance(each, dict | list | tuple | set):
-                members = each.values() if isinstance(each, dict) else each
+            if (members := _members(each)) is not None:
                 inside.update({id(member): member for member in members if type(member) not in PLAIN})
-            elif remedy := _remedy(each):
+            elif problem := _problem(each):
                 what = type(each).__name__ if each is value else f"{type(value).__name__} with a {type(each).__name__}"
-                raise NoRetry(f"handler {handler} returned a {what}, whose work is not done: {remedy}")
+                raise NoRetry(f"handler {handler} returned a {what}, {problem}")
         if not (level := list(inside.values())):
             return
+
+
+def _members(value: Any) -> Iterable[object] | None:
+    """The values in a container, dataclass or model. None for any other object, because looking into it could run its code."""
+    if isinstance(value, dict | MappingProxyType):
+        return value.values()
+    if isinstance(value, list | tuple | set | frozenset | deque | MappingView):
+        return value  # type: ignore[return-value]  # each kind of view can be iterated
+    if isinstance(value, Iterator | AsyncIterable):
+        return None
+    if is_dataclass(type(value)):
+        return [getattr(value, each.name, None) for each in fields(value)]
+    if has_fields(value) or isinstance(value, SimpleNamespace):
+        return [*vars(value).values(), *(getattr(value, "__pydantic_extra__", None) or {}).values()]
+    return None
+
+
+def _problem(value: Any) -> str | None:
+    if inspect.isgenerator(value) and value.gi_frame and value.gi_frame.f_globals.get("__name__") in _EXECUTORS:
+        return "whose errors nobody has seen: return list(pool.map(...))"
+    remedy = _remedy(value)
+    return remedy and f"whose work is not done: {remedy}"
 
 
 def _remedy(value: Any) -> str | None:
     if inspect.iscoroutine(value) or ((asyncio.isfuture(value) or isinstance(value, Future)) and not value.done()):
         return "wait for it in the handler"
+    if type(value).__module__ == "multiprocessing.pool" and hasattr(value, "successful"):
+        return None if value.ready() and value.successful() else "call its get() in the handler"
     if type(value).__module__ == "contextlib" and hasattr(value, "gen"):
         return "use it in a `with` block in the handler"
     # Cursors and files are iterators as well, but the statement or write that returned them is done.

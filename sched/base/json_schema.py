@@ -12,6 +12,8 @@ from __future__ import annotations
 import math
 import operator
 import re
+import sys
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import check_storable, quoted
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
 _DEEPEST = 64
 _WIDEST = 1024
 """The largest whole number, in bits."""
+_EXACT = 2**53
+"""From here on, a float stands for several whole numbers."""
 
 
 def is_simple(value: object) -> bool:
@@ -170,6 +174,12 @@ class Fault(NamedTuple):
         path = path.removeprefix(".")[:200]
         if self.keyword == "required":
             return f"{path} lacks {self.name!r}: add it"
+        if self.keyword == "rounded":
+            whole = "write a whole number of this size without a point or an exponent"
+            remedy = (
+                whole if isinstance(self.value, float) else "give a number that fits a float, or annotate it as int"
+            )
+            return f"{path} is {quoted(self.value)}, which would be rounded: {remedy}"
         if self.keyword == "additionalProperties":
             known = ", ".join(self.schema.get("properties", ())) or "none"
             return f"{path} has an unknown member {self.name!r}: use only {known}"
@@ -192,6 +202,31 @@ def fault(schema: Mapping[str, Any], value: Any) -> Fault | None:
         if found is not None:
             return found._replace(steps=(step, *found.steps))
     return None
+
+
+def rounded(schema: Mapping[str, Any], value: Any) -> Fault | None:
+    """Returns the first number in a valid value that cannot get the type of its schema, int or float, without a change.
+
+    This includes each large float for an int, because the parser may already have rounded it.
+    """
+    if not schema or not (isinstance(value, list | dict) or (_is_number(value) and abs(value) >= _EXACT)):
+        return None
+    if "anyOf" in schema:
+        faults = [rounded(branch, value) for branch in schema["anyOf"] if fault(branch, value) is None]
+        return faults[0] if faults and all(faults) else None
+    if schema.get("type") == "integer" and isinstance(value, float):
+        return Fault((), "rounded", schema, value)
+    if schema.get("type") == "number" and isinstance(value, int) and not _is_float(value):
+        return Fault((), "rounded", schema, value)
+    for step, inner, member in _members(schema, value):
+        if (found := rounded(inner, member)) is not None:
+            return found._replace(steps=(step, *found.steps))
+    return None
+
+
+def _is_float(number: int) -> bool:
+    """Whether a number is a float, or is written like one. Postgres returns 1e300 as a whole number."""
+    return abs(number) <= sys.float_info.max and number in {float(number), Decimal(repr(float(number)))}
 
 
 def linked(schema: Mapping[str, Any]) -> Mapping[str, Any]:

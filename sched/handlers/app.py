@@ -194,7 +194,7 @@ class Handler(Generic[P, R]):
         given = bind(self._signature, self.name, args, kwargs)
         values = given if self._conversion is None else self._conversion.dump(given)
         check_plain(self.function, self._signature, self.name, values)
-        check_args(self._accepted, values, self.name)
+        check_args(self._accepted, values, self.name, exact=False)  # the next steps compare the numbers
         if self._conversion is not None:
             self._conversion.check(given, values)
         return Call(self.name, self._plain.dump(values), self.queue).typed(self.returns)
@@ -442,12 +442,28 @@ def _check_function(function: object) -> None:
         )
     if inspect.isgeneratorfunction(called(function)) or inspect.isasyncgenfunction(called(function)):
         raise UsageError(f"{quoted(function)} is a generator, whose body would never run: return a value, do not yield")
-    kinds = [each.kind for each in inspect.signature(function).parameters.values()]
+    try:
+        kinds = [each.kind for each in inspect.signature(function).parameters.values()]
+    except ValueError:
+        raise UsageError(
+            f"Rota cannot see the parameters of {quoted(function)}: call it from a plain function, and make that the handler. "
+            "An `async def` needs no async_to_sync"
+        ) from None
+    if _dispatches(function) and not wants_context(function):
+        raise UsageError(
+            f"{quoted(function)} uses singledispatch, which needs an argument by position, but a job's arguments are passed by "
+            "name: call it from a plain function, and make that the handler"
+        )
     if kinds == [inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD]:
         raise UsageError(
             f"{quoted(function)} takes only *args and **kwargs, so Rota cannot see the arguments of its jobs: "
             "name the parameters, or put @functools.wraps(function) above the wrapper in your decorator"
         )
+
+
+def _dispatches(function: object) -> bool:
+    """Whether a function is the wrapper of `functools.singledispatch`. Other decorators copy its attributes, but not its code."""
+    return getattr(getattr(function, "__code__", None), "co_qualname", "") == "singledispatch.<locals>.wrapper"
 
 
 def _without_resources(function: Callable[..., Any], signature: inspect.Signature, name: str) -> inspect.Signature:

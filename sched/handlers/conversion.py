@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from enum import Enum, Flag
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -17,7 +18,7 @@ from pydantic.json_schema import GenerateJsonSchema
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import as_json, fault, linked
+from rota.sched.base.json_schema import as_json, fault, linked, rounded
 from rota.sched.base.storable import loads
 from rota.sched.handlers.sameness import TIMES, has_fields, loses, same
 
@@ -25,8 +26,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
 
     from pydantic.json_schema import JsonSchemaValue
+    from rota.sched.base.json_schema import Fault
 
 _NO_JSON = "which JSON cannot express: pass an id, and load the object in the handler"
+_OWN_JSON = {
+    "required": "pass the annotated model, exclude no field, and give each validation_alias an equal serialization_alias",
+    "additionalProperties": 'pass the annotated model, and do not combine extra="forbid" with a computed field',
+}
+"""The remedies for a model whose JSON does not fit the annotation, by the keyword of the fault."""
 
 
 class Converter:
@@ -49,13 +56,30 @@ class Converter:
         self.schema = _bare(schema)
         self._accepted = linked({"$defs": self.definitions, **self.schema})
 
-    @staticmethod
-    def dump(value: Any, path: str) -> Any:
+    def dump(self, value: Any, path: str) -> Any:
         """Returns a value as JSON that shares nothing with it. Raises UsageError if JSON cannot express it."""
-        return json.loads(json.dumps(as_json(value, path)))
+        whole: Any = [json.loads(json.dumps(as_json(value, path)))]
+        while (found := fault({"items": self._accepted}, whole)) is not None and _wants_decimal(found):
+            _part(whole, found.steps[:-1])[found.steps[-1]] = str(found.value)
+        if (
+            found is not None
+            and found.keyword in _OWN_JSON
+            and hasattr(_part(value, found.steps[1:]), "model_fields_set")
+        ):
+            wrong = found._replace(steps=found.steps[1:]).text(path).rpartition(": ")[0]
+            raise UsageError(f"{wrong} in its JSON: {_OWN_JSON[found.keyword]}")
+        return whole[0]
 
     def load(self, value: Any, path: str) -> Any:
         """Returns JSON as the annotated type. Raises UsageError if the annotation does not accept it."""
+        self._check_numbers(value, path)
+        return self._validated(value, path)
+
+    def _check_numbers(self, value: Any, path: str) -> None:
+        if (found := rounded(self._accepted, value)) is not None:
+            raise UsageError(found.text(path))
+
+    def _validated(self, value: Any, path: str) -> Any:
         found = fault(self._accepted, value)
         if found is not None:
             raise UsageError(found.text(path))
@@ -72,11 +96,12 @@ class Converter:
 
         For example, a SecretStr becomes asterisks, and the members of a union can have the same JSON.
         """
-        loaded = self.load(loads(json.dumps(dumped)), path)
+        loaded = self._validated(loads(json.dumps(dumped)), path)
         if not (same(given, loaded) or self._spells(given, dumped, loaded)):
             raise UsageError(
                 f"{path} is {quoted(given)}, but would reach {reader} as {quoted(loaded)}: {_remedy(given, loaded)}"
             )
+        self._check_numbers(dumped, path)
 
     def _spells(self, given: Any, dumped: Any, loaded: Any) -> bool:
         """Whether the given value only stands for the loaded one, such as the text of a UUID for the annotation UUID.
@@ -164,6 +189,22 @@ def _of_class(kind: Any) -> Converter:
     return Converter(kind, "value")
 
 
+def _wants_decimal(found: Fault) -> bool:
+    """Whether a fault is a whole number in the place of a Decimal."""
+    branches = found.schema.get("anyOf", [found.schema])
+    return type(found.value) is int and any(each.get("format") == "decimal" for each in branches)
+
+
+def _part(value: Any, steps: tuple[str | int, ...]) -> Any:
+    """The part of a value to which the steps in its JSON lead. None if they lead nowhere."""
+    try:
+        for step in steps:
+            value = getattr(value, str(step)) if has_fields(value) else value[step]
+    except (AttributeError, LookupError, TypeError):
+        return None
+    return value
+
+
 def _equal(one: Any, other: Any) -> bool:
     """Whether two values are equal, if tuples count as lists."""
     if isinstance(one, Mapping) and isinstance(other, Mapping):
@@ -224,9 +265,14 @@ class _Schema(GenerateJsonSchema):
         return {"type": "string", "format": "decimal"}  # as JSON numbers, decimals lose digits
 
     def literal_schema(self, schema: Any) -> JsonSchemaValue:
+        if any(isinstance(each, Enum) and not isinstance(each, str | int) for each in schema["expected"]):
+            raise UsageError("but JSON cannot express a Literal of a plain Enum: make it a StrEnum or IntEnum")
         if not all(each is None or isinstance(each, str | int) for each in schema["expected"]):
             self.handle_invalid_for_json_schema(schema, "")
         return super().literal_schema(schema)
+
+    def enum_schema(self, schema: Any) -> JsonSchemaValue:
+        return {"type": "integer"} if issubclass(schema["cls"], Flag) else super().enum_schema(schema)
 
     def dict_schema(self, schema: Any) -> JsonSchemaValue:
         found = super().dict_schema(schema)

@@ -9,9 +9,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import fault
+from rota.sched.base.json_schema import fault, rounded
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -32,6 +33,13 @@ _MISFIT: Any = object()
 
 def load(schema: Mapping[str, Any], value: Any, path: str) -> Any:
     """Returns a JSON value with the annotated types. Raises UsageError if it does not fit. `path` names it in the message."""
+    loaded = _typed(schema, value, path)
+    if (found := rounded(schema, value)) is not None:
+        raise UsageError(found.text(path))
+    return loaded
+
+
+def _typed(schema: Mapping[str, Any], value: Any, path: str) -> Any:
     loaded = _fitted(schema, value, exact=False)
     if loaded is _MISFIT:
         found = fault(schema, value)
@@ -45,11 +53,11 @@ def dump(schema: Mapping[str, Any], value: Any, path: str) -> Any:
         return value
     _check_classes(schema, value, path)
     copy = json.loads(json.dumps(value))
-    if (loaded := load(schema, copy, path)) != copy:
+    if (loaded := _typed(schema, copy, path)) != copy:
         raise UsageError(
             f"{path} is {quoted(value)}, but would reach the handler as {quoted(loaded)}: annotate it as int, or pass a float"
         )
-    return copy
+    return loaded if rounded(schema, copy) else copy  # a large float for an int travels as that int
 
 
 def _fitted(schema: Mapping[str, Any], value: Any, *, exact: bool) -> Any:
@@ -89,20 +97,25 @@ def _number(kind: type, value: Any) -> Any:
         return _MISFIT
 
 
-def _check_classes(schema: Mapping[str, Any], value: Any, path: str) -> None:
-    """Raises UsageError for a subclass of a JSON class, such as a StrEnum, unless an annotation asks for the JSON class."""
+def _check_classes(schema: Mapping[str, Any], value: Any, path: str, *, inside: bool = False) -> None:
+    """Raises UsageError for a subclass of a JSON class, such as a StrEnum, unless an annotation asks for the JSON class.
+
+    Inside a list or dict, it only warns.
+    """
     if not schema and type(value) not in CLASSES:
         base = next(each.__name__ for each in type(value).__mro__ if each in CLASSES)
-        raise UsageError(
-            f"{path} is {quoted(value)}, a {type(value).__name__}, but would reach the handler as a plain {base}: "
-            f"annotate its type, or pass a plain {base}"
-        )
+        change = f"the handler as a plain {base}: annotate its type, or pass a plain {base}"
+        if not inside:
+            raise UsageError(f"{path} is {quoted(value)}, a {type(value).__name__}, but would reach {change}")
+        deprecation.warn(f"a {type(value).__name__} inside a list or dict that is an argument", f"it reaches {change}")
     if not isinstance(value, list | dict):
         return
     schema = next((each for each in schema.get("anyOf", ()) if fault(each, value) is None), schema)
     inner = schema.get("items") or schema.get("additionalProperties") or {}
     for step, member in value.items() if isinstance(value, dict) else enumerate(value):
         if type(step) not in CLASSES and "additionalProperties" not in schema:
-            _check_classes({}, step, f"a key of {path}")
+            _check_classes({}, step, f"a key of {path}", inside=True)
         if type(member) not in CLASSES or isinstance(member, list | dict):
-            _check_classes(inner, member, f"{path}.{step}" if isinstance(value, dict) else f"{path}[{step}]")
+            _check_classes(
+                inner, member, f"{path}.{step}" if isinstance(value, dict) else f"{path}[{step}]", inside=True
+            )

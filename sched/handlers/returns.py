@@ -7,20 +7,27 @@ from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import loads
 from rota.sched.handlers import plain
 from rota.sched.handlers.callables import declared
-from rota.sched.handlers.sameness import loses, same
+from rota.sched.handlers.sameness import loses
 from rota.sched.handlers.signature import plain_schema, return_hint
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from rota.sched.handlers.conversion import Converter
 
 PATH = "the result"
+
+
+class MisfitError(UsageError):
+    """A result has JSON, but contradicts the return annotation."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(f"it does not fit the return annotation of the handler: {detail}")
 
 
 class Returns:
@@ -54,15 +61,26 @@ class Returns:
     def dump(self, value: Any) -> str:
         """Returns a result as JSON text. Raises UsageError, TypeError or ValueError if it would not come back."""
         if self._converter is None:
-            return _dumps(value)
+            return self._dump_plain(value)
         try:
             dumped = self._converter.dump(value, PATH)
             self._converter.check(value, dumped, PATH, "`wait`")
-        except UsageError:
+        except UsageError as error:
             if not self._comes_back_as_json(value):
-                raise
+                _dumps(value)  # raises if no annotation would help
+                raise MisfitError(str(error)) from None
             dumped = value
         return _dumps(dumped)
+
+    def _dump_plain(self, value: Any) -> str:
+        with suppress(TypeError):
+            return _dumps_json(value)
+        text = _dumps(value)
+        if self._schema != {"type": "null"} and not _allows(
+            self._schema or {}, value
+        ):  # `-> None` goes with ctx.result
+            raise MisfitError(f"the result is {quoted(value)}: annotate its type, or convert it")
+        return text
 
     def load(self, stored: Any) -> Any:
         """Returns a stored result with the annotated type. One that does not fit the annotation stays as it is."""
@@ -75,12 +93,30 @@ class Returns:
         return stored
 
     def _comes_back_as_json(self, value: Any) -> bool:
-        """Whether a value is JSON that `load` leaves alone. The annotation does not bind `ctx.result`, and it can be wrong."""
+        """Whether `json` takes a value, and `load` makes no object of it. The annotation does not bind `ctx.result`, and it can be wrong."""
         try:
-            check_json(value, PATH)
-        except UsageError:
+            return _is_builtin(self.load(loads(_dumps_json(value))))
+        except (TypeError, ValueError):
             return False
-        return same(value, self.load(loads(json.dumps(value))))
+
+
+def _is_builtin(value: Any) -> bool:
+    if type(value) is dict:
+        return all(map(_is_builtin, value.items()))
+    return all(map(_is_builtin, value)) if type(value) in {list, tuple} else type(value) in plain.CLASSES
+
+
+def _allows(schema: Mapping[str, Any], value: Any) -> bool:
+    """Whether a value has objects, such as a Decimal, only where a plain annotation leaves the type open."""
+    if not schema or value is None or isinstance(value, str | int | float):
+        return True
+    if "anyOf" in schema:
+        return any(_allows(branch, value) for branch in schema["anyOf"])
+    if isinstance(value, dict) and schema.get("type") == "object":
+        return all(_allows(schema.get("additionalProperties", {}), each) for each in value.values())
+    if isinstance(value, list | tuple) and schema.get("type") == "array":
+        return all(_allows(schema.get("items", {}), each) for each in value)
+    return False
 
 
 def _object(value: Any) -> Any:
@@ -90,3 +126,4 @@ def _object(value: Any) -> Any:
 
 
 _dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=_object).encode
+_dumps_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode

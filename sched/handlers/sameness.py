@@ -19,11 +19,11 @@ TIMES: tuple[Any, ...] = (datetime, date, time, timedelta)
 
 
 def same(given: Any, loaded: Any) -> bool:  # noqa: PLR0911 - one for each kind of value
-    """Whether `loaded` has the class and content of `given`. A number may change between int and float if it stays equal."""
+    """Whether `loaded` has the class and content of `given`. An int may become an equal float or Decimal, and a float an int."""
     if type(loaded) in TIMES:
         return _same_time(given, loaded)
     if type(given) is not type(loaded):
-        return {type(given), type(loaded)} == {int, float} and given == loaded
+        return (type(given), type(loaded)) in {(int, float), (float, int), (int, Decimal)} and given == loaded
     if isinstance(given, Enum):
         return given is loaded
     if isinstance(given, OrderedDict):

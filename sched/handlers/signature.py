@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Union
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked
+from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked, rounded
 from rota.sched.handlers import plain
 from rota.sched.handlers.callables import declared
 from rota.sched.handlers.context import Context
@@ -238,12 +238,14 @@ def plain_schema(hint: Any) -> dict[str, Any] | None:
     return None
 
 
-def check_args(schema: Mapping[str, Any], args: Mapping[str, Any], handler_name: str) -> None:
+def check_args(schema: Mapping[str, Any], args: Mapping[str, Any], handler_name: str, *, exact: bool = True) -> None:
     """Raises UsageError if `args` do not match a handler's schema, as returned by `args_schema`.
 
-    The store keeps the schema of each handler that a worker has announced.
+    The store keeps the schema of each handler that a worker has announced. With `exact`, a number that would be rounded
+    does not match either.
     """
-    found = fault(linked(schema), args)
+    schema = linked(schema)
+    found = fault(schema, args) or (rounded(schema, args) if exact else None)
     if found is None:
         return
     takes = ", ".join(schema.get("properties", ())) or "none"

@@ -11,11 +11,16 @@ import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from contextvars import ContextVar
-from functools import partial, wraps
+from dataclasses import dataclass
+from functools import partial, singledispatch, wraps
+from multiprocessing.pool import ThreadPool
+from threading import Event
 from uuid import UUID
 
 import pytest
 import sqlalchemy as sa
+from asgiref.sync import async_to_sync
+from pydantic import BaseModel
 from rota import App, Context, Retry, UsageError, current_run
 from rota.testing import Sandbox
 from rota.workers import loops
@@ -176,7 +181,19 @@ def closed_coroutine():
     return coroutine
 
 
+@dataclass(slots=True)
+class Box:
+    content: object
+
+
+class Parcel(BaseModel):
+    content: object
+
+
 LAZY = {
+    "Box with a coroutine": lambda: Box(closed_coroutine()),
+    "Parcel with a coroutine": lambda: Parcel(content=[closed_coroutine()]),
+    "dict_values with a map": {"a": map(print, [1])}.values,
     "generator": numbers,
     "async_generator": numbers_later,
     "map": lambda: map(print, [1]),
@@ -195,6 +212,36 @@ def test_a_run_that_returns_its_work_undone_is_dead(kind, is_async):
     ran = run(forgetful(work) if is_async else work)
     assert ran.outcome == "dead"
     assert f"handler work returned a {kind}, whose work is not done" in str(ran.error)
+
+
+def test_a_call_in_a_multiprocessing_pool_counts_only_if_it_has_succeeded():
+    go = Event()
+    with ThreadPool(1) as pool:
+        done, failed, pending = (pool.apply_async(each) for each in (int, lambda: 1 / 0, go.wait))
+        failed.wait()
+        results = iter([done, failed, pending])
+        runs = [run(lambda: next(results)) for _ in range(3)]
+        go.set()
+    assert [each.outcome for each in runs] == ["succeeded", "dead", "dead"]
+    assert "call its get()" in str(runs[2].error)
+
+
+def test_the_map_of_an_executor_has_its_own_remedy():
+    def work():
+        with ThreadPoolExecutor(1) as pool:
+            return pool.map(int, "x")
+
+    assert "whose errors nobody has seen: return list(pool.map(...))" in str(run(work).error)
+
+
+@pytest.mark.parametrize(
+    ("decorator", "remedy"), [(async_to_sync, "async_to_sync"), (singledispatch, "call it from a plain function")]
+)
+def test_a_decorator_that_cannot_work_is_refused_with_a_remedy(decorator, remedy):
+    async def work(order: int): ...
+
+    with pytest.raises(UsageError, match=remedy):
+        App("shop").handler(decorator(work))
 
 
 class Model:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from enum import Enum, StrEnum
+from enum import Enum, Flag, StrEnum
 from functools import cached_property
 from operator import or_
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
@@ -19,7 +19,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
-from pydantic import BaseModel, Field, PlainSerializer, SecretStr, field_validator
+from pydantic import BaseModel, Field, PlainSerializer, SecretStr, computed_field, field_validator
 from pydantic_core import to_jsonable_python
 from rota import Client
 from rota.sched.base.errors import UsageError
@@ -415,3 +415,81 @@ def test_a_limit_can_have_a_typed_argument_as_its_key():
 
     handler = Handler(f, "billing", limit=Limit("service", running=1, key="customer"))
     assert handler.call(ID).args == {"customer": str(ID)}
+
+
+def echo(hint: Any) -> Handler[..., Any]:
+    def echo(value):
+        return value
+
+    echo.__annotations__ = {"value": hint}
+    return App("shop").handler(echo)
+
+
+@pytest.mark.parametrize(
+    ("hint", "text"),
+    [
+        (float, "9007199254740993"),
+        (int, "1e23"),
+        (int | None, "9007199254740993.0"),
+        (dict[str, list[float]], '{"a": [1, -9007199254740993]}'),
+        (tuple[date | None, float], "[null, 9007199254740993]"),
+        (tuple[int], "[9007199254740993.0]"),
+    ],
+)
+def test_a_number_that_would_change_is_refused_at_the_door_and_in_the_worker(hint, text):
+    handler, args = echo(hint), {"value": json.loads(text)}
+    with pytest.raises(UsageError, match="would be rounded"):
+        check_args(handler.schema, args, "echo")
+    with pytest.raises(NoRetry, match="would be rounded"):
+        handler.invoke(None, args)
+
+
+class Permission(Flag):
+    READ = 1
+    WRITE = 2
+
+
+class Basket(BaseModel):
+    total: Decimal = 0
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "expected"),
+    [
+        (int, 1e18, 10**18),
+        (float, 2**60, 2.0**60),
+        (float | int, 2**53 + 1, 2**53 + 1),
+        (Decimal, 0, Decimal(0)),
+        (list[Decimal | None], [1, None, 2], [Decimal(1), None, Decimal(2)]),
+        (Basket, Basket(), Basket(total=Decimal(0))),
+        (Permission, Permission.READ | Permission.WRITE, Permission(3)),
+    ],
+)
+def test_a_number_that_stays_equal_arrives_with_the_annotated_type(hint, value, expected):
+    handler = echo(hint)
+    args = handler.call(value).args
+    check_args(handler.schema, args, "echo")
+    assert repr(handler.invoke(None, args)) == repr(expected)
+
+
+class Aliased(BaseModel):
+    n: int = Field(validation_alias="N")
+
+
+class Computed(BaseModel, extra="forbid"):
+    @computed_field
+    def n(self) -> int:
+        return 1
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "remedy"),
+    [
+        (Aliased, Aliased(N=1), "serialization_alias"),
+        (Computed, Computed(), "computed field"),
+        (Literal[Color.RED], Color.RED, "StrEnum or IntEnum"),
+    ],
+)
+def test_a_class_that_cannot_read_its_own_json_is_refused_with_a_remedy(hint, value, remedy):
+    with pytest.raises(UsageError, match=remedy):
+        echo(hint).call(value)

@@ -65,6 +65,11 @@ def run(sandbox, function, returns=Any):
         (Charge, "no charge at all", "no charge at all"),
         (Report, {"rows": 1, "extra": 2}, {"rows": 1, "extra": 2}),
         (set[int], [1], [1]),
+        (dict, {1: (2, 3), "d": Decimal("1.0")}, {"1": [2, 3], "d": "1.0"}),
+        (list[dict] | None, [{"d": Decimal(1)}], [{"d": "1"}]),
+        (Charge, (1, {2: 3}), [1, {"2": 3}]),
+        (dict[int, Any], {1: (2, 3)}, {1: [2, 3]}),
+        (int, 1e23, 1e23),
     ],
 )
 def test_a_result_has_the_annotated_type_or_else_is_json(sandbox, returns, value, expected):
@@ -95,6 +100,10 @@ def test_a_reference_that_knows_its_handler_is_still_plain_data(sandbox):
     [
         (Charge | Refund, Refund(5), r"is Refund\(cents=5\), but would reach `wait` as Charge"),
         (date | str, "2030-01-01", "but would reach `wait` as datetime.date"),
+        (float, Decimal("1.5"), r"does not fit the return annotation .*Decimal\('1.5'\)"),
+        (dict[str, int] | None, {"n": Decimal(1)}, "does not fit the return annotation"),
+        (dict, Charge(5), "does not fit the return annotation"),
+        (Charge, Decimal(1), "stored, because it does not fit the return annotation"),
         (Any, [SecretStr("x")], "but would reach"),
         (Any, {"mean": float("nan")}, "not JSON"),
         (Any, {1: "a", "1": "b"}, "two keys of a dict become '1'"),

@@ -244,15 +244,25 @@ class Status(StrEnum):
     [
         (Any, Status.PAID),
         (Any, Counter("ab")),
-        (dict, {"status": Status.PAID}),
-        (dict, {Status.PAID: 1}),
-        (list[Any] | None, [HTTPStatus.OK]),
         (float, 2**53 + 1),
     ],
 )
 def test_a_value_that_json_would_change_is_rejected(annotation, value):
     with pytest.raises(UsageError, match=r"argument echo\.a.* but would reach the handler as"):
         echo_of(annotation).call(value)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "plain"),
+    [
+        (dict, {"status": Status.PAID}, {"status": "paid"}),
+        (dict, {Status.PAID: 1}, {"paid": 1}),
+        (list[Any] | None, [HTTPStatus.OK], [200]),
+    ],
+)
+def test_a_subclass_inside_plain_json_arrives_as_its_base_with_a_warning(annotation, value, plain):
+    with pytest.warns(DeprecationWarning, match="it reaches the handler as a plain"):
+        assert repr(echo_of(annotation).call(value).args["a"]) == repr(plain)
 
 
 def test_a_subclass_arrives_as_the_plain_type_that_its_annotation_asks_for():
