@@ -6,6 +6,7 @@ import asyncio
 import os
 import threading
 from contextlib import closing, suppress
+from contextvars import Context
 from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, TypeVar
@@ -80,6 +81,10 @@ class Pools:
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
+        # A timer keeps the context variables of its task even after it is cancelled, so the request does not get those of the run.
+        return await asyncio.create_task(self._arun(txn), context=Context())
+
+    async def _arun(self, txn: Transaction[T]) -> T:
         while not await self._take_async_lock():
             if self._own_links.acquire(blocking=False):
                 link = self.store.async_link("handlers")
