@@ -73,7 +73,7 @@ def _run_of(view: JobView, tick: str | None) -> Filter:
     return Filter(jobs=[view.id], tick=tick, limit=1)
 
 
-@transaction()
+@transaction(reads=True)
 def _ended(store: Store, which: Filter) -> Steps[list[Row]]:
     """The row of the run if it is dead or has ended. Needs only an index, and does not resolve the job again."""
     dead = yield from store.find("dead", which).steps()

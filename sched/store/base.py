@@ -51,7 +51,7 @@ class BaseStore(Notifications, Events, SqlConnections):
         """Looks announced handlers up by short or full name. Returns the latest announcement of a short name."""
         return (yield from self.known_handlers(names))
 
-    @transaction()
+    @transaction(reads=True)
     def show(self: Statements, job: str, tick: str | None = None, past: int = 20) -> Steps[JobView]:
         """Everything about a job, or about its run `tick`, with at most `past` ended runs. Raises NotFound."""
         job_id = yield from find_job(self, job)

@@ -46,6 +46,7 @@ class Transaction(Generic[T]):
     again: running it twice has the same effect as once, so the link may repeat it on a new connection.
     dry: roll back at the end. This returns the result without changing anything.
     deadline: the monotonic time at which the link gives up, if that is before the end of its own time limit.
+    reads: it writes nothing, so in SQLite it does not take the lock of the writers.
     """
 
     name: str
@@ -55,17 +56,18 @@ class Transaction(Generic[T]):
     again: bool = False
     dry: bool = False
     deadline: float = math.inf
+    reads: bool = False
 
 
 def transaction(
-    *, pinned: bool = False, single: bool = False, again: bool = False
+    *, pinned: bool = False, single: bool = False, again: bool = False, reads: bool = False
 ) -> Callable[[Callable[P, Steps[T]]], Callable[P, Transaction[T]]]:
     """Turns a generator function into one that returns a Transaction."""
 
     def decorate(function: Callable[P, Steps[T]]) -> Callable[P, Transaction[T]]:
         @wraps(function)
         def describe(*args: P.args, **kwargs: P.kwargs) -> Transaction[T]:
-            return Transaction(function.__name__, lambda: function(*args, **kwargs), pinned, single, again)
+            return Transaction(function.__name__, lambda: function(*args, **kwargs), pinned, single, again, reads=reads)
 
         return describe
 

@@ -8,6 +8,7 @@ from rota.sched.store.conformance import *  # noqa: F403
 from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
+from rota.sched.store.views import Filter
 
 from tests.store.sql import (  # noqa: F401
     execute,
@@ -46,3 +47,14 @@ def test_a_sweep_recovers_more_runs_than_a_statement_has_parameters(house, conne
     connection.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 1000)
     house.lose(scheduler, lost)
     assert [len(house.claim(scheduler)) for _ in range(4)] == [500, 500, 500, 0]
+
+
+def test_a_reader_does_not_take_the_lock_of_the_writers(house, connection):
+    """Otherwise a process that reads in a loop would keep all others from writing."""
+    (ref,) = house.submit(house.job())
+    ((*_, path),) = connection.execute("pragma database_list")
+    with closing(sqlite3.connect(path)) as writer, closing(house.store.link("reader", 0.1)) as link:
+        writer.execute("begin immediate")
+        assert link.run(house.store.show(ref.id)).id == ref.id
+        assert len(link.run(house.store.find("job", Filter())).rows) == 1
+        assert link.run(house.store.status()).now

@@ -33,6 +33,8 @@ T = TypeVar("T")
 
 TRIES = 8
 """The most tries of a transaction that collides with another one."""
+READS = "rota_reads"
+"""The key in `Connection.info` that says whether the next transaction only reads."""
 _COLLISIONS = {1205, 1213, 1020}
 """MySQL's errors for a lock timeout, a deadlock, and a row that has changed."""
 _MISSING = {1146, 1054}
@@ -128,6 +130,7 @@ class Link:
 
     def _once(self, txn: Transaction[T], deadline: float) -> T:
         connection = self._connection or self._open(deadline)
+        connection.info[READS] = txn.reads
         with connection.begin() as transaction:
             value = drive(connection, waits.limited(connection, txn.steps(), deadline))
             if txn.dry:

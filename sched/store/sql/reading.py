@@ -48,7 +48,7 @@ class Reading(Dead):
 
     masked_url: str
 
-    @transaction()
+    @transaction(reads=True)
     def find(self, kind: RowKind, which: Filter) -> Steps[Page]:
         """Lists rows of one kind. Raises NotFound for an unknown job or day."""
         if kind == "day":
@@ -157,7 +157,7 @@ class Reading(Dead):
         last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
         return Page([_shown("history", row) for row in rows], last)
 
-    @transaction()
+    @transaction(reads=True)
     def status(self) -> Steps[StatusView]:
         """The status summary. Ended runs, lags and the broker's queues come from the figures that members report."""
         now, m, j, r = (yield from self.now()), t.member.c, t.job.c, t.run.c

@@ -16,7 +16,7 @@ from rota.sched.base.urls import shown
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.borrowed import run_on, run_on_async
-from rota.sched.store.sql.link import AsyncLink, Link, drive, is_outage, note_writers, translate, translated
+from rota.sched.store.sql.link import READS, AsyncLink, Link, drive, is_outage, note_writers, translate, translated
 from rota.sched.store.sql.reading import Reading
 from rota.sched.store.sql.seal import seal
 from rota.sched.store.sql.waits import limit_connecting
@@ -285,8 +285,8 @@ def _first_rows() -> list[sa.Insert]:
 
 
 def _begin(connection: sa.Connection) -> None:
-    """Begins a transaction as a writer. A reader that starts to write later could fail."""
-    connection.exec_driver_sql("begin immediate")
+    """Begins a transaction as a writer, unless it only reads. A reader that starts to write later could fail."""
+    connection.exec_driver_sql("begin" if connection.info.get(READS) else "begin immediate")
 
 
 if TYPE_CHECKING:
