@@ -128,6 +128,12 @@ Rota reads its settings from environment variables. Most have an option of the s
 
 Durations are seconds, or text such as `90s`, `5m`, `26h` and `7d`.
 
+An empty variable counts as not set, so a Compose file or a Kubernetes manifest can pass one. For example, a worker with an empty
+`ROTA_QUEUES` serves the queues of its handlers. Rota refuses an empty variable where its default would delete something:
+
+- A scheduler refuses an empty `ROTA_HISTORY_KEEP`.
+- `rota parked drop` with `--all` or `--reason` refuses an empty `ROTA_NAMESPACE`.
+
 In URLs, escape special characters of user names and passwords: `@` is `%40`, `/` is `%2F`, `#` is `%23`, `%` is `%25`. Prefer
 variables to `--store` and `--broker`, because every user of a host can read the arguments of a running command.
 """

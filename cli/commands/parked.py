@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from contextlib import aclosing, asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -59,6 +60,10 @@ def replay(**which: Any) -> None:
 @command("rota parked drop --all", options=CHOSEN, group=group)
 def drop(**which: Any) -> None:
     """Delete parked messages."""
+    if os.environ.get("ROTA_NAMESPACE") == "" and which["namespace"] is None and not which["ids"]:
+        raise UsageError(
+            "ROTA_NAMESPACE is empty: name the namespace, or unset the variable to drop from the default one"
+        )
     asyncio.run(_settle("dropped", **which))
 
 

@@ -123,6 +123,9 @@ def submit(
     from rota.sched.timing.advice import advice  # noqa: PLC0415
     from rota.sched.timing.schedule import Schedule  # noqa: PLC0415
 
+    if kind := next((name for name in KINDS if definition[name] == "none"), None):
+        option = "--in" if kind == "after" else f"--{kind}"
+        raise UsageError(f"{option} is 'none': give a value, or leave it out to run the job now")
     values = {name: value for name, value in given(definition).items() if value is not None}
     policy: Any = {name: values.pop(name) for name in OWN if name in values}
     when = _when(values)

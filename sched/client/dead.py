@@ -71,6 +71,8 @@ def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **whi
         else:
             check_text(value, name, requests.REASON_LIMIT)
             check_filled(value, name)
+            if name == "handler" and not all(value.split(".")):
+                raise UsageError(f"handler {value!r} has an empty part: give HANDLER or APP.HANDLER")
     return DeadFilter(list(map(_key, runs)), **given)
 
 

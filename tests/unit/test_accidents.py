@@ -234,6 +234,28 @@ def test_a_setting_that_names_nothing_is_refused_where_its_default_would_do_harm
     assert Settings.from_env({"ROTA_HISTORY_KEEP": ""}, history_keep="1d").history_keep == 86_400
 
 
+@pytest.mark.parametrize("selection", [["--all"], ["--reason", "schema"]])
+def test_an_empty_namespace_does_not_drop_the_messages_of_the_default_one(selection, monkeypatch):
+    monkeypatch.setenv("ROTA_NAMESPACE", "")
+    monkeypatch.delenv("ROTA_BROKER", raising=False)
+    done = CliRunner().invoke(commands, ["parked", "drop", *selection])
+    assert (done.exit_code, "ROTA_NAMESPACE is empty" in done.output) == (2, True)
+    assert "no broker" in CliRunner().invoke(commands, ["parked", "drop", *selection, "--namespace", "a"]).output
+
+
+@pytest.mark.parametrize("option", ["--in", "--at", "--cron", "--every"])
+def test_none_as_the_time_of_a_submit_does_not_mean_now(option, monkeypatch):
+    monkeypatch.setattr(Settings, "from_env", None)
+    done = CliRunner().invoke(commands, ["submit", "fail", option, "none"])
+    assert (done.exit_code, f"{option} is 'none'" in done.output) == (2, True)
+
+
+@pytest.mark.parametrize("name", [".fail", "shop."])
+def test_a_handler_name_with_an_empty_part_selects_nothing(box, name):
+    with pytest.raises(UsageError, match="has an empty part"):
+        box.client.discard(handler=name)
+
+
 # The console.
 
 
