@@ -42,6 +42,10 @@ class Guard:
         self.refuse_if_ended()
         self._sessions.commit()
 
+    def before_submit(self) -> None:
+        self.refuse_if_ended()
+        self._sessions.before_submit()
+
     def end(self, error: BaseException | None) -> None:
         """Commits, or rolls back after an error. Gives the connection back to its pool."""
         connection = self._connection

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import threading
+import time
 from contextlib import closing, suppress
 from contextvars import Context
 from functools import cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
 
@@ -25,6 +27,8 @@ MOST_TRANSACTIONS = 20
 """The most transactions of sync handlers that a process has open, and the most of async ones."""
 SHARE_SECONDS = 1.0
 """A request that has waited this long for the shared link opens its own, because the one before may wait for a user's lock."""
+IDLE_SECONDS = 10.0
+"""The connections for transactions close after this time without one, because other workers may be waiting for theirs."""
 _GUARD = "rota.workers.guard"
 """This module imports SQLAlchemy, which takes a while. Many workers never need it."""
 
@@ -35,6 +39,8 @@ class Pools:
     def __init__(self, store: Store, concurrency: int) -> None:
         self.store = store
         self._pid = os.getpid()
+        self.used = math.inf
+        """The monotonic time at which the last transaction ended. Infinite while no connection needs closing."""
         self._size = min(MOST_TRANSACTIONS, concurrency)
         self._link = SharedLink(store, "handlers")
         self._async_link = SharedAsyncLink(store, "handlers")
@@ -104,10 +110,21 @@ class Pools:
                 return await self._async_lock.acquire()
         return False
 
-    async def close(self) -> None:
+    async def close_idle(self) -> None:
+        """Closes the connections for transactions if none has been used for IDLE_SECONDS."""
+        if self.used + IDLE_SECONDS < time.monotonic():
+            pools: list[Any] = [vars(self)[name].pool for name in ("engine", "async_engine") if name in vars(self)]
+            if not any(pool.checkedout() for pool in pools):
+                await self._close_engines()
+
+    async def _close_engines(self) -> None:
+        self.used = math.inf
         if "async_engine" in vars(self):
             await self.async_engine.dispose()
         if "engine" in vars(self):
             await asyncio.to_thread(self.engine.dispose)
+
+    async def close(self) -> None:
+        await self._close_engines()
         await self._async_link.close()
         await asyncio.to_thread(self._link.close)

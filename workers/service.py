@@ -14,7 +14,7 @@ import logging
 import math
 import multiprocessing as mp
 import time
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -219,6 +219,10 @@ class Worker:
             figures=lambda: (self._figures(trust, pipeline), None),
             running=pipeline.running,
         )
+        # Handlers may take all connections that the server or a pooler has left, so the worker opens its own first.
+        with suppress(RotaError):
+            await self._end_link.run(store.identity())
+            await asyncio.to_thread(heart.connect)
         heart.start()
         beginning, ending = (asyncio.create_task(half) for half in (pipeline.begin_runs(), pipeline.end_runs()))
         try:
@@ -281,6 +285,7 @@ class Worker:
     async def _watch_handlers(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         while True:
             await self._give_up_overdue(pipeline, stop)
+            await self._pools.close_idle()
             await asyncio.sleep(PATIENCE if pipeline.idle else 1.0)  # no new run can be overdue sooner
 
     async def _give_up_overdue(self, pipeline: Pipeline, stop: asyncio.Event) -> None:

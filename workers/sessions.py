@@ -1,21 +1,24 @@
 """ORM sessions on the connection of `ctx.transaction()`.
 
 Each transaction of such a session is a savepoint. So `session.rollback()` undoes what was written since that transaction began, and
-`session.commit()` keeps it for the end of the block. What a session has not committed when it closes or the block ends is kept, too,
-flushed or not. Only an exception that closes the session discards it.
+`session.commit()` keeps it for the end of the block. The end of the block, or of `with session`, keeps what the session has not
+committed. Where the handler's intent is unclear, or a write would be lost against it, the whole transaction is refused.
 """
 
 from __future__ import annotations
 
+import re
 import sys
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.errors import Refused
-from sqlalchemy.ext.asyncio import async_session
+from sqlalchemy.ext.asyncio import AsyncSession, async_session
 from sqlalchemy.orm import Session
-from sqlalchemy.util import concurrency
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -23,30 +26,51 @@ if TYPE_CHECKING:
     from sqlalchemy.orm import SessionTransaction
 
 _CLOSING = ("close", "reset")
+_EXITS = (Session.__exit__.__code__, AsyncSession.__aexit__.__code__)
+_WRITE = re.compile(r"\s*(insert|update|delete|merge|replace)\b", re.IGNORECASE)
+_DECIDE = "call session.commit() to keep them, or session.rollback() to discard them"
 _OPEN: dict[object, Sessions] = {}
 """The sessions of each open transaction, by its connection."""
+_AROUND: ContextVar[object] = ContextVar("connection", default=None)
+"""The connection of the block that the code is in. A session can choose it later, or in its own `get_bind`."""
+
+
+@dataclass(slots=True)
+class _Work:
+    """The current transaction of a session.
+
+    joined: it has set its savepoint.
+    holds_commit: another session has committed writes inside that savepoint.
+    """
+
+    joined: bool = False
+    wrote: bool = False
+    committing: bool = False
+    holds_commit: bool = False
 
 
 class Sessions:
-    """The sessions that a handler has bound to one connection."""
+    """The sessions that a handler uses inside one block."""
 
     def __init__(self, connection: sa.Connection) -> None:
         self._connection = connection
-        self._handled: dict[Session, BaseException | None] = {}
-        """All sessions, each with the exception that was being handled when its transaction began."""
-        self._closing: dict[Session, BaseException | None] = {}
-        """The exception that was being handled when the handler closed a session."""
-        self._own_savepoints: set[Session] = set()
-        """The sessions whose user has asked for savepoints, and so expects that closing rolls back."""
-        self._joined: list[Session] = []
-        """The sessions in the order of their savepoints."""
+        self._work: dict[Session, _Work] = {}
+        """The sessions that are in a transaction. Those that have joined are in the order of their savepoints."""
+        self._rolls_back: dict[Session, bool] = {}
+        """All sessions, and whether their user has asked for savepoints, and so expects that closing rolls back."""
         self._wrapped: list[object] = []
+        self._closing: tuple[bool, bool] = (False, False)
+        """Whether a session closes at the end of `with`, and whether it closes during an error."""
+        self._doubt: str | None = None
         _OPEN[connection] = self
+        _AROUND.set(connection)
 
     def commit(self) -> None:
-        """Writes what the sessions have not committed."""
-        for session in reversed([*self._handled]):
-            _keep(session)
+        """Writes what the sessions have not committed. Raises Refused if a write may have been lost."""
+        for session in reversed([*self._work]):
+            self._keep(session)
+        if self._doubt is not None:
+            raise Refused(f"nothing in ctx.transaction() was committed, because {self._doubt}")
 
     def close(self) -> None:
         """Leaves the sessions alone from now on."""
@@ -55,80 +79,134 @@ class Sessions:
             for name in _CLOSING:
                 vars(each).pop(name, None)
 
+    def before_submit(self) -> None:
+        """Makes a submit part of the latest session that has begun, even if that has not sent a statement yet."""
+        for session, work in reversed([*self._work.items()]):
+            if work.joined:
+                break
+            if session.is_active and session.bind is self._connection:
+                session.connection()
+                break
+        self._wrote()
+
+    # What sessions do.
+
     def begin(self, session: Session) -> None:
-        """A session begins a transaction. It has not used the connection for it yet."""
-        if session not in self._handled:
-            self._adopt(session)
-        self._handled[session] = _being_handled()
+        if session not in self._rolls_back:
+            self._rolls_back[session] = session.join_transaction_mode == "create_savepoint"
+            self._wrap(session)
+        if session.join_transaction_mode == "conditional_savepoint" and self._connection in _binds(session):
+            session.join_transaction_mode = "create_savepoint"
+        self._work[session] = _Work()
 
     def join(self, session: Session) -> None:
-        """A session has set its savepoint."""
-        self._joined = [*(each for each in self._joined if each is not session and each.in_transaction()), session]
+        self._work[session] = self._work.pop(session, _Work())
+        self._work[session].joined = True
+        if not sa.event.contains(self._connection, "after_cursor_execute", self._note_write):
+            sa.event.listen(self._connection, "after_cursor_execute", self._note_write)
 
-    def commit_later_ones(self, session: Session) -> None:
+    def _note_write(self, _connection: object, _cursor: object, statement: str, *_: object) -> None:
+        """A write belongs to the latest savepoint, whoever has sent it."""
+        if _WRITE.match(statement):
+            self._wrote()
+
+    def _wrote(self) -> None:
+        for session in self._joined()[-1:]:
+            self._work[session].wrote = True
+
+    def before_commit(self, session: Session) -> None:
         """A session is about to release its savepoint, which releases all later ones, too."""
-        if session in self._joined:
-            at = self._joined.index(session)
-            later, self._joined = self._joined[at + 1 :], self._joined[:at]
-            for each in reversed(later):
-                _keep(each)
+        if (work := self._work.get(session)) is not None:
+            work.committing, joined = True, self._joined()
+            for each in reversed(joined[joined.index(session) + 1 :] if work.joined else []):
+                self._keep(each)
 
-    def _adopt(self, session: Session) -> None:
-        if session.join_transaction_mode == "create_savepoint":
-            self._own_savepoints.add(session)
-        elif session.join_transaction_mode == "conditional_savepoint":
-            session.join_transaction_mode = "create_savepoint"
-        # SQLAlchemy has no event before a session closes. An AsyncSession closes in another task, which does not see the exception.
-        front = async_session(session) or session
-        for each, wrapper in ((session, self._close), (front, self._note_exception)):
+    def after_commit(self, session: Session) -> None:
+        work = self._work.pop(session, None)
+        if work is not None and work.joined and (work.wrote or work.holds_commit):
+            for each in self._joined():
+                self._work[each].holds_commit = True
+
+    def end(self, session: Session) -> None:
+        """The transaction of a session has ended. If it is still known, it did not commit."""
+        if (work := self._work.pop(session, None)) is not None and work.holds_commit:
+            self._doubt = (
+                "the rollback of a session has undone what another one had committed meanwhile: "
+                "use one session, or commit the first before the second writes"
+            )
+
+    # Closing.
+
+    def _wrap(self, session: Session) -> None:
+        """SQLAlchemy has no event before a session closes. An AsyncSession closes in another task, which does not see the cause."""
+        for each, wrapper in (
+            (session, partial(self._close, session)),
+            (async_session(session) or session, self._note_cause),
+        ):
             self._wrapped.append(each)
             for name in _CLOSING:
-                setattr(each, name, partial(wrapper, session, getattr(each, name)))
+                setattr(each, name, partial(wrapper, getattr(each, name)))
 
-    def _note_exception(self, session: Session, close: Callable[[], Any]) -> Any:
-        self._closing[session] = sys.exception()
+    def _note_cause(self, close: Callable[[], Any]) -> Any:
+        caller = sys._getframe(1)  # noqa: SLF001 - only `__exit__` knows whether its own block has raised
+        by_with = caller.f_code in _EXITS
+        error = caller.f_locals["value"] if by_with else sys.exception()
+        self._closing = by_with, error is not None and not isinstance(error, GeneratorExit)
         return close()
 
     def _close(self, session: Session, close: Callable[[], None]) -> None:
-        error = self._closing.pop(session, None)
+        (by_with, failed), self._closing = self._closing, (False, False)
         try:
-            if error is not None and error is not self._handled[session]:
+            if (by_with and failed) or not self._is_mine(session):
                 return
-            if session not in self._own_savepoints:
-                _keep(session)
-            elif lost := [*session.new, *session.deleted, *filter(session.is_modified, session.dirty)]:
-                raise Refused(
-                    f"a session in ctx.transaction() closes with changes of a {type(lost[0]).__name__} that it has not written: "
-                    "call session.commit() to keep them, or session.rollback() to discard them"
-                )
+            if (not by_with or self._rolls_back[session]) and (held := _unflushed(session)):
+                self._doubt = f"a session was closed with changes of a {type(held[0]).__name__} that it had not written: {_DECIDE}"
+            elif failed and self._work[session].wrote and session.is_active:
+                self._doubt = f"a session was closed during an error, with writes that it had not committed: {_DECIDE}"
+            elif not (self._rolls_back[session] or (failed and not session.is_active)):
+                self._keep(session)
         finally:
             close()
 
-
-def _keep(session: Session) -> None:
-    """Commits a session on behalf of the handler, whose objects stay readable."""
-    if session.in_transaction() and session.is_active:
+    def _keep(self, session: Session) -> None:
+        """Commits a session on behalf of the handler, whose objects stay readable."""
+        if not self._is_mine(session):
+            return
+        if not session.is_active:
+            if self._work[session].wrote and not self._work[session].committing:
+                self._doubt = "a failed flush has undone the earlier writes of a session: call session.rollback(), and write them again"
+            return
         expire, session.expire_on_commit = session.expire_on_commit, False
         try:
             session.commit()
         finally:
             session.expire_on_commit = expire
 
+    def _joined(self) -> list[Session]:
+        return [session for session, work in self._work.items() if work.joined]
 
-def _being_handled() -> BaseException | None:
-    """The exception that the handler is handling. An AsyncSession works in a greenlet, which has to ask its task."""
+    def _is_mine(self, session: Session) -> bool:
+        """Whether a session has work on the connection."""
+        if session not in self._work or self._work[session].joined:
+            return session in self._work
+        for kind in {type(each) for each in _unflushed(session)}:
+            with suppress(sa.exc.UnboundExecutionError):
+                if session.get_bind(sa.inspect(kind)) is self._connection:
+                    return True
+        return False
 
-    async def ask() -> BaseException | None:
-        return sys.exception()
 
-    return concurrency.await_only(ask()) if concurrency.in_greenlet() else sys.exception()
+def _unflushed(session: Session) -> list[object]:
+    return [*session.new, *session.deleted, *filter(session.is_modified, session.dirty)]
+
+
+def _binds(session: Session) -> list[object]:
+    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # public since SQLAlchemy 2.1
+    return [session.bind, *binds.values()]
 
 
 def _of(session: Session) -> Sessions | None:
-    if not _OPEN:
-        return None
-    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # public since SQLAlchemy 2.1
-    return next(filter(None, map(_OPEN.get, (session.bind, *binds.values()))), None)
+    return next(filter(None, map(_OPEN.get, (*_binds(session), _AROUND.get()))), None) if _OPEN else None
 
 
 @sa.event.listens_for(Session, "after_transaction_create")
@@ -144,6 +222,18 @@ def _join(session: Session, transaction: SessionTransaction, connection: sa.Conn
 
 
 @sa.event.listens_for(Session, "before_commit")
-def _commit(session: Session) -> None:
+def _before_commit(session: Session) -> None:
     if (sessions := _of(session)) and not session.in_nested_transaction():
-        sessions.commit_later_ones(session)
+        sessions.before_commit(session)
+
+
+@sa.event.listens_for(Session, "after_commit")
+def _after_commit(session: Session) -> None:
+    if (sessions := _of(session)) and not session.in_nested_transaction():
+        sessions.after_commit(session)
+
+
+@sa.event.listens_for(Session, "after_transaction_end")
+def _end(session: Session, transaction: SessionTransaction) -> None:
+    if transaction.parent is None and (sessions := _of(session)):
+        sessions.end(session)

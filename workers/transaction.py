@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
+import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -39,8 +41,9 @@ class HandlerTransaction:
         self._async = False
         self._connection: Any = None
         self._guard: Guard | None = None
-        self._lock = threading.Lock()
-        """Threads of the handler take turns on the connection."""
+        self._lock = threading.RLock()
+        self._turn = asyncio.Lock()
+        """The threads and the tasks of the handler take turns on the connection."""
 
     def __enter__(self) -> Any:
         self._async = False
@@ -81,21 +84,25 @@ class HandlerTransaction:
             )
         self._refuse_if_forked()
         with self._lock:
-            return self._pools.store.drive(self._usable(), txn)
+            self._open_guard().before_submit()
+            return self._pools.store.drive(self._connection, txn)
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
+        if not self._async:
+            return self.run(txn)
         self._refuse_if_forked()
-        return await self._pools.store.adrive(self._usable(), txn) if self._async else self.run(txn)
+        async with self._turn:
+            await self._in_sync(lambda _: self._open_guard().before_submit())
+            return await self._pools.store.adrive(self._connection, txn)
 
-    def _usable(self) -> Any:
+    def _open_guard(self) -> Guard:
         if self._guard is None:
             raise Refused(
                 f"run {self._attempt.run.key}: another thread or task is entering or leaving ctx.transaction(), so this write can be "
                 "neither inside nor outside it: wait for that thread or task first"
             )
-        self._guard.refuse_if_ended()
-        return self._connection
+        return self._guard
 
     # Beginning and ending.
 
@@ -160,6 +167,7 @@ class HandlerTransaction:
             attempt.completed = attempt.completed or error is None
         finally:
             self._open_ones.remove(self)
+            self._pools.used = time.monotonic()
             if not attempt.completed:
                 attempt.result, attempt.checkpoint = self._before
 

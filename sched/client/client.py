@@ -193,7 +193,7 @@ class Requests:
 
         Args:
             items: calls, (call, when) tuples, or `Submission` objects for jobs with options.
-            connection: stores all jobs in a transaction of yours, as for `submit`.
+            connection: stores all jobs or none in a transaction of yours, as for `submit`.
         """
         return (yield from plans.submitting(self.store, requests.new_jobs(items), connection))
 

@@ -81,33 +81,34 @@ def explaining(store: Store, target: str) -> Plan[list[Reason]]:
 def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:
     """Stores jobs in batches. After a lost response it sends the same ids again, so no job is stored twice.
 
-    With `connection`, the jobs become part of the caller's transaction, and there are no retries.
+    With `connection`, all jobs or none become part of the caller's transaction, and there are no retries.
     """
     refs: list[JobRef] = []
-    for n in range(0, len(jobs), BATCH):
-        batch = jobs[n : n + BATCH]
-        if connection is None:
+    batches = [jobs[n : n + BATCH] for n in range(0, len(jobs), BATCH)]
+    if connection is None:
+        for batch in batches:
             refs += yield from surely(
                 lambda repeated, batch=batch: all_or_none(store.submit(batch, repeated=repeated)),  # type: ignore[misc]
                 _how_to_repeat(batch),
             )
-        else:
-            refs += yield connection, all_or_none(store.submit(batch, own_transaction=False))
+    elif batches:
+        refs = yield connection, all_or_none(*(store.submit(batch, own_transaction=False) for batch in batches))
     return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
 
 
-def all_or_none(txn: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:
+def all_or_none(*submits: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:
     """Returns a submit that stores either all jobs or none. If the store rejects a job, it raises the reason."""
 
     def steps() -> Steps[list[JobRef]]:
         refs = []
-        for answer in (yield from txn.steps()):
-            if isinstance(answer, Refused):
-                raise answer
-            refs.append(answer)
+        for submit in submits:
+            for answer in (yield from submit.steps()):
+                if isinstance(answer, Refused):
+                    raise answer
+                refs.append(answer)
         return refs
 
-    return replace(txn, steps=steps)  # type: ignore[arg-type, return-value]
+    return replace(submits[0], steps=steps)  # type: ignore[arg-type, return-value]
 
 
 def _how_to_repeat(jobs: Sequence[NewJob]) -> str:

@@ -78,3 +78,14 @@ def test_a_worker_that_lacked_a_connection_takes_back_the_loss_of_its_runs(fleet
         (tmp_path / "gate").touch()
         client.wait(job, timeout=BOUND)
     assert fleet.value("select losses from rota.history") == 0
+
+
+def test_a_pooler_that_lends_whole_sessions_needs_none_to_spare(fleet, make_pgbouncer):
+    """The worker has three connections of its own, so one is left for its handlers."""
+    fleet.env |= {"ROTA_STORE": make_pgbouncer(store=fleet.store, pool=4, mode="session").url, "ROTA_CONCURRENCY": "1"}
+    fleet.start("worker")
+    fleet.until_working()
+    with Client.open(fleet.store) as client:
+        for job in client.submit_many([in_thread.call()] * 3):
+            client.wait(job, timeout=BOUND)
+    assert fleet.value("select count(*) from rota.history where errors is null") == 3

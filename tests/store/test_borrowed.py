@@ -8,9 +8,10 @@ from contextlib import closing
 import psycopg
 import pytest
 import sqlalchemy as sa
-from rota import App, AsyncClient, Client, Submission, after
+from rota import App, AsyncClient, Client, Submission, after, every
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey
+from rota.sched.client.plans import BATCH
 from rota.sched.model.attempts import End
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
@@ -74,7 +75,7 @@ def test_a_refused_batch_leaves_the_transaction_as_it_was(place, client):
     with place.engine.begin() as connection:
         connection.execute(INSERT, {"n": 1})
         with pytest.raises(Conflict):
-            client.submit_many([send.call(), Submission(send.call(2), key="taken")], connection=connection)
+            client.submit_many([*[send.call()] * BATCH, Submission(send.call(2), key="taken")], connection=connection)
         connection.execute(INSERT, {"n": 2})
     assert (place.house.stored(), place.charges()) == (1, [1, 2])
 
@@ -157,6 +158,42 @@ def test_callers_with_different_keys_never_wait_for_each_other(place, client, on
     with ThreadPoolExecutor(1) as thread:
         thread.submit(take_turns).result(BOUND)
     assert place.house.stored() + len(place.house.find("run")) == 60
+
+
+@on_servers
+@pytest.mark.parametrize("isolation", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
+def test_the_first_job_of_a_queue_holds_up_no_submit_and_no_worker(place, client, isolation):
+    def others():
+        client.submit(send.call(), queue="new")
+        place.house.run(place.store.announce([], ["new"]))
+
+    with ThreadPoolExecutor(1) as thread, engine_of(place.url, isolation_level=isolation).begin() as connection:
+        if (
+            isolation != "SERIALIZABLE" or place.engine.name == "postgresql"
+        ):  # MySQL locks the gap in which it found no queue
+            client.submit(send.call(), queue="new", connection=connection)
+        else:
+            client.submit(send.call(), queue="new")
+            client.submit(send.call(), queue="new", connection=connection)
+        thread.submit(others).result(BOUND)
+    assert len(place.house.claim(place.house.join())) >= 2
+
+
+@on(MARIADB)
+def test_a_schedule_that_was_stored_after_the_snapshot_is_found_by_its_name(place, client):
+    with place.engine.begin() as connection:
+        connection.execute(sa.text("select * from charge"))
+        first = client.submit(send.call(), every("1h"), name="hourly")
+        assert client.submit(send.call(), every("1h"), name="hourly", connection=connection).id == first.id
+
+
+@on(POSTGRES)
+def test_psycopg_may_have_other_cursors_but_no_pipeline(place, client):
+    with psycopg.connect(place.url, cursor_factory=psycopg.RawCursor) as connection:
+        client.submit(send.call(), connection=connection)
+        with connection.pipeline(), pytest.raises(UsageError, match="pipeline mode"):
+            client.submit(send.call(), connection=connection)
+    assert place.house.stored() == 1
 
 
 def in_every_state(house, client, scheduler, worker, prefix):

@@ -6,12 +6,12 @@ import asyncio
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import psycopg
 import pytest
 import sqlalchemy as sa
-from rota import App
+from rota import App, after
 from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
@@ -22,7 +22,9 @@ from rota.workers.pools import Pools
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
+from sqlalchemy.util import await_only
 
+from tests.sql_servers import engine_of
 from tests.store.stores import MARIADB, POSTGRES, on, on_every_store, on_servers
 from tests.waiting import BOUND, until_async
 
@@ -368,7 +370,42 @@ def uses_blocks(connection):
         session.add(Charge(id=3))
 
 
+def leaves_a_generator(connection):
+    def numbers():
+        with Session(connection) as session:
+            session.add(Charge(id=1))
+            yield from session.scalars(sa.select(Charge.id))
+
+    for n in numbers():
+        insert(connection, n + 1)
+        break
+    insert(connection, 3)
+
+
+def chooses_its_connection_late(connection):
+    class Routed(Session):
+        def get_bind(self, *_, **__):
+            return connection
+
+    with Routed() as session:
+        session.add(Charge(id=1))
+    Routed().add(Charge(id=2))
+    session = Session()
+    session.add(Charge(id=3))
+    session.bind = connection
+
+
+def ignores_a_failed_commit(connection):
+    for n in (1, 2, 1, 3):
+        with Session(connection) as session, suppress(IntegrityError):
+            session.add(Charge(id=n))
+            session.commit()
+
+
 SESSIONS = [
+    leaves_a_generator,
+    chooses_its_connection_late,
+    ignores_a_failed_commit,
     gets_or_creates,
     closes_without_a_commit,
     never_closes,
@@ -426,13 +463,102 @@ def test_a_change_that_was_not_flushed_is_written(handler):
     assert handler.place.sql("select cents from charge") == [5]
 
 
+def closes_by_hand_with_an_object(connection):
+    session = Session(connection)
+    session.add(Charge(id=1))
+    session.close()
+
+
+def closes_by_hand_during_an_error(connection):
+    with suppress(LookupError), closing(Session(connection)) as session:
+        session.add(Charge(id=1))
+        session.flush()
+        raise LookupError
+
+
+def ignores_a_failed_flush(connection):
+    with Session(connection) as session:
+        session.execute(sa.insert(Charge), [{"id": 1}])
+        session.add(Charge(id=1))
+        with suppress(IntegrityError):
+            session.flush()
+
+
+def rolls_back_the_commit_of_another_session(connection):
+    with Session(connection) as session:
+        session.get(Charge, 1)
+        with Session(connection) as audit, audit.begin():
+            audit.add(Charge(id=1))
+        session.rollback()
+
+
+@on("sqlite")
+@pytest.mark.parametrize(
+    ("write", "why"),
+    [
+        (closes_by_hand_with_an_object, "changes of a Charge that it had not written"),
+        (closes_by_hand_during_an_error, "closed during an error"),
+        (ignores_a_failed_flush, "a failed flush has undone"),
+        (rolls_back_the_commit_of_another_session, "what another one had committed"),
+    ],
+)
+def test_a_write_whose_fate_is_unclear_fails_the_attempt(handler, write, why):
+    with pytest.raises(Refused, match=why):
+        handler.run(write)
+    assert handler.outcome == ("running", [])
+
+
+@on("sqlite")
+def test_a_session_on_another_engine_is_left_alone(handler, tmp_path):
+    other = engine_of(f"sqlite:///{tmp_path}/other.db")
+    Base.metadata.create_all(other)
+
+    def write(_):
+        with Session(other) as session:
+            session.add(Charge(id=1))
+            session.flush()
+            session.add(Charge(id=2))
+
+    handler.run(write)
+    with Session(other) as session:
+        assert session.scalars(sa.select(Charge)).all() == []
+
+
+@on(POSTGRES, "sqlite")
+@both_ways
+def test_the_rollback_of_a_session_undoes_a_submit_before_its_first_statement(handler, awaited):
+    handler.place.sql("insert into charge values (1, 0)")
+
+    def write(connection):
+        with Session(connection) as session:
+            session.add(Charge(id=1))
+            await_only(handler.ctx.asubmit(send.call(1))) if awaited else handler.ctx.submit(send.call(1))
+            with pytest.raises(IntegrityError):
+                session.commit()
+            session.rollback()
+
+    handler.run(write, awaited=awaited)
+    assert (handler.outcome, handler.place.house.stored()) == (("succeeded", [1]), 0)
+
+
+@on("sqlite")
+def test_a_listener_may_submit_when_the_end_of_the_block_flushes(handler):
+    def write(connection):
+        session = Session(connection)
+        sa.event.listen(session, "after_flush", lambda *_: handler.ctx.submit(send.call(1)))
+        session.add(Charge(id=1))
+
+    handler.run(write)
+    assert handler.place.house.stored() == 1
+
+
 @on("sqlite")
 def test_a_session_that_asks_for_savepoints_does_not_drop_objects_in_silence(handler):
     def write(connection):
         with Session(connection, join_transaction_mode="create_savepoint") as session:
             session.add(Charge(id=1))
 
-    with pytest.raises(Refused, match="changes of a Charge that it has not written"):
+    with pytest.raises(Refused, match="changes of a Charge that it had not written"):
         handler.run(write)
 
 
@@ -555,6 +681,41 @@ def test_a_wrong_type_is_a_usage_error(handler, misuse):
 
 
 # Other runs.
+
+
+@on_every_store
+@both_ways
+def test_the_settings_of_a_handler_do_not_reach_the_next_run(handler, awaited):
+    change, read = {
+        "postgresql": ("set search_path to acme", "show search_path"),
+        "sqlite": ("pragma recursive_triggers = on", "pragma recursive_triggers"),
+    }.get(handler.place.engine.name, ("set foreign_key_checks = 0", "select @@foreign_key_checks"))
+    seen = []
+    for _ in range(3):
+        handler.ctx, handler.attempt = handler.begin()
+        handler.run(lambda c: (seen.append(c.scalar(sa.text(read))), c.execute(sa.text(change))), awaited=awaited)
+    assert len(set(seen)) == 1
+
+
+@on(POSTGRES)
+def test_the_row_factory_of_a_handler_reaches_neither_rota_nor_the_next_run(handler):
+    for _ in range(3):
+        ctx, _ = handler.begin()
+        with ctx.transaction(raw=True) as connection:
+            assert connection.execute("select 1").fetchone() == (1,)
+            connection.row_factory = psycopg.rows.dict_row
+            job = ctx.submit(send.call(1), after("1h"))
+        assert handler.place.house.future(job.id)
+
+
+@on(POSTGRES)
+def test_idle_connections_are_given_back(handler, monkeypatch):
+    handler.run(lambda _: None)
+    handler.runner.run(handler.pools.close_idle())
+    assert handler.pools.engine.pool.checkedin() == 1
+    monkeypatch.setattr("rota.workers.pools.IDLE_SECONDS", 0)
+    handler.runner.run(handler.pools.close_idle())
+    assert handler.pools.engine.pool.checkedin() == 0
 
 
 @on(POSTGRES)

@@ -19,14 +19,15 @@ if TYPE_CHECKING:
 
 
 class PgBouncer(Instance):
-    """A PgBouncer in transaction mode, with up to `pool` connections to each database of the server at `store`."""
+    """A PgBouncer with up to `pool` connections to each database of the server at `store`."""
 
     name = "PgBouncer"
 
-    def __init__(self, folder: Path, store: str, pool: int = 5) -> None:
+    def __init__(self, folder: Path, store: str, pool: int = 5, mode: str = "transaction") -> None:
         super().__init__(folder)
         self.store = urlsplit(store)
         self.pool = pool
+        self.mode = mode
 
     @property
     def url(self) -> str:
@@ -59,7 +60,7 @@ class PgBouncer(Instance):
         return (
             f"[databases]\n* = {server}\n"
             f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
-            f"auth_type = any\npool_mode = transaction\ndefault_pool_size = {self.pool}\nmax_client_conn = 500\n"
+            f"auth_type = any\npool_mode = {self.mode}\ndefault_pool_size = {self.pool}\nmax_client_conn = 500\n"
         )
 
     def _answers(self) -> bool:

@@ -13,8 +13,9 @@ from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import FORMER, FORMER_SECONDS, KEY_SECONDS, JobRef, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.run import claimed, never_ran, shifted
+from rota.sched.store.apart import apart
 from rota.sched.store.common.changes import Paused, StoredJob
-from rota.sched.store.common.on_conflict import Keys, take_key
+from rota.sched.store.common.on_conflict import take_key
 from rota.sched.store.sql import gaps
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.names import Names
@@ -38,34 +39,38 @@ class Jobs(Names):
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Steps[list[JobRef | Refused]]:
         """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored."""
-        keys: Keys = self
-        if not own_transaction and self.dialect in gaps.DIALECTS:
-            keys = gaps.LatestKeys(self)
+        borrowed = not own_transaction and self.dialect in gaps.DIALECTS
+        if borrowed:
             yield from gaps.reserve_keys({key for job in jobs if (key := _key(job))})
         if all(job.on_conflict == "refuse" for job in jobs):
-            return (yield from self._submit(jobs, repeated=repeated))
+            return (yield from self._submit(jobs, repeated=repeated, borrowed=borrowed))
         answers: list[JobRef | Refused] = []
         for job in jobs:  # one by one, because a job can replace an earlier one of the batch
-            answers += [(yield from self._take_key(keys, job, repeated=repeated))]
+            answers += [(yield from self._take_key(job, repeated=repeated, borrowed=borrowed))]
         return answers
 
-    def _take_key(self, keys: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | Refused]:
+    def _take_key(self, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
         """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
         while True:
-            taken = yield from take_key(keys, job, repeated=repeated)
+            taken = yield from take_key(gaps.LatestKeys(self) if borrowed else self, job, repeated=repeated)
             if taken is not None:
                 return taken
-            (answer,) = yield from self._submit([job], repeated=repeated)
+            (answer,) = yield from self._submit([job], repeated=repeated, borrowed=borrowed)
             if job.on_conflict == "refuse" or (isinstance(answer, JobRef) and answer.id == job.id):
                 return answer
 
-    def _submit(self, jobs: Sequence[NewJob], *, repeated: bool) -> Steps[list[JobRef | Refused]]:
+    def _submit(self, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
+        """`borrowed`: the transaction is the caller's, in MariaDB or MySQL (see `gaps.py`)."""
         now = yield from self.now()
         described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
         sent = [n for n, job in enumerate(jobs) if job.submitter is not None]
         refused = yield from self.unsubmittable([described[n] for n in sent])
         answers: dict[int, JobRef | Refused] = {sent[n]: why for n, why in refused.items()}
-        keys, named, ids = yield from self._known(jobs, now, repeated=repeated)
+        keys, named = (yield from self._known_keys(jobs, now)), (yield from _named(jobs).steps())
+        if borrowed and any(job.name and job.name not in named for job in jobs):
+            named |= apart(self, _named(jobs)) or {}
+        # A caller submits each id only once. Under SERIALIZABLE, the search would lock the gap in which all new jobs arrive.
+        ids = set() if borrowed else (yield from _stored(jobs, repeated=repeated))
         new: list[dict[str, Any]] = []
         for n, job in enumerate(jobs):
             if n in answers:
@@ -85,36 +90,26 @@ class Jobs(Names):
             cancelled = (yield from self._cancelled(known, job)) if key in keys and known != job.id else None
             foreign = job.name is not None and other != job.submitter and not (yield from self._may_change(known, job))
             answers[n] = repetition(job, known, request, cancelled, foreign)
-        yield from self.add_queues({row["queue"] for row in new})
+        queues = yield from self.missing_queues({row["queue"] for row in new})
+        # A new row in the caller's transaction would hold up the workers of its queue.
+        if queues and not (borrowed and apart(self, transaction()(self.add_queues)(queues))):
+            yield from self.add_queues(queues)
         if new:
             yield Query(sa.insert(t.job), new)
         yield from self._remember(jobs, {row["id"] for row in new}, now)
         return [answers[n] for n in range(len(jobs))]
 
     @staticmethod
-    def _known(
-        jobs: Sequence[NewJob], now: str, *, repeated: bool
-    ) -> Steps[tuple[dict[str, Any], dict[str, Any], set[str]]]:
-        """Finds the jobs that already use the keys, names and ids of new ones, as (job id, request, submitter).
-
-        Deletes those of the keys that have expired.
-        """
-        keys, names = [key for job in jobs if (key := _key(job))], [job.name for job in jobs if job.name]
-        ids = [job.id for job in jobs]
+    def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[dict[str, Any]]:
+        """Finds the jobs that already use the keys of new ones, as (job id, request, None). Deletes the keys that have expired."""
+        keys = [key for job in jobs if (key := _key(job))]
         by_key: dict[str, Any] = {}
         for some in portions(keys):
             rows = yield Query(locking(sa.select(t.key).where(t.key.c.id.in_(some)), t.key))
             by_key |= {row.id: (row.job_id, row.request, None) for row in rows if row.until >= now}
             if expired := [row.id for row in rows if row.until < now]:
                 yield Query(Delete(t.key).where(t.key.c.id.in_(expired)))
-        by_name: dict[str, Any] = {}
-        if names:
-            j = t.job.c
-            rows = yield Query(sa.select(j.name, j.id, j.request, j.submitter).where(j.name.in_(names)))
-            by_name = {name: tuple(rest) for name, *rest in rows}
-        stored = yield Query(sa.select(t.job.c.id).where(t.job.c.id.in_(ids)))
-        claimed = (yield Query(sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(ids)))) if repeated else []
-        return by_key, by_name, {job_id for (job_id,) in [*stored, *claimed]}
+        return by_key
 
     @staticmethod
     def _remember(jobs: Sequence[NewJob], new: set[str], now: str) -> Steps[None]:
@@ -263,6 +258,22 @@ class Jobs(Names):
         if not (queue or state.paused):
             late, now = t.job.c.next_run_at, (yield from self.now())
             yield Query(sa.update(t.job).where(key == name, late < now).values(next_run_at=now))
+
+
+@transaction()
+def _named(jobs: Sequence[NewJob]) -> Steps[dict[str, Any]]:
+    """Finds the jobs that already use the names of new ones, as (job id, request, submitter)."""
+    j, names = t.job.c, [job.name for job in jobs if job.name]
+    rows = (yield Query(sa.select(j.name, j.id, j.request, j.submitter).where(j.name.in_(names)))) if names else []
+    return {name: tuple(rest) for name, *rest in rows}
+
+
+def _stored(jobs: Sequence[NewJob], *, repeated: bool) -> Steps[set[str]]:
+    """The ids of new jobs that an earlier try has stored."""
+    ids = [job.id for job in jobs]
+    stored = yield Query(sa.select(t.job.c.id).where(t.job.c.id.in_(ids)))
+    claimed = (yield Query(sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(ids)))) if repeated else []
+    return {job_id for (job_id,) in [*stored, *claimed]}
 
 
 def _row(job: NewJob, now: str) -> dict[str, Any]:

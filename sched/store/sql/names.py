@@ -33,14 +33,19 @@ CAP = 20_000
 class Names(Limits):
     """Handlers, queues and rights."""
 
-    def add_queues(self, names: Collection[str]) -> Steps[None]:
-        """Creates queues that do not exist yet."""
+    @staticmethod
+    def missing_queues(names: Collection[str]) -> Steps[list[str]]:
         known = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.name.in_(names))))}
-        new = [{"name": name, "paused": False, "cap": CAP} for name in sorted({*names} - known)]
+        return sorted({*names} - known)
+
+    def add_queues(self, names: Collection[str]) -> Steps[bool]:
+        """Creates queues that do not exist yet. Returns True."""
+        new = [{"name": name, "paused": False, "cap": CAP} for name in (yield from self.missing_queues(names))]
         if new and self.dialect in gaps.DIALECTS:  # the snapshot of a caller's transaction may lack a queue
             yield from gaps.insert_missing(t.queue, new)
         elif new:
             yield Query(sa.insert(t.queue), new)
+        return True
 
     @transaction()
     def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:

@@ -20,6 +20,8 @@ _WRONG_STATE = 1399
 """MySQL's error for a statement that an XA transaction does not allow."""
 _NOT_SUPPORTED = 1235
 """The error of a Galera cluster, which has no XA transactions."""
+_OUTLIVE = {sqlite3.SQLITE_ATTACH, sqlite3.SQLITE_CREATE_TEMP_TABLE}
+_CHANGES_SESSION = re.compile(r"\s*(set\s+(?!transaction\b|statement\b)|use\b|create\s+temporary\b)", re.IGNORECASE)
 _SET_TRANSACTION = re.compile(r"\s*set\s+(session\s+)?transaction\b", re.IGNORECASE)
 
 
@@ -38,7 +40,11 @@ def _authorizer(connection: sa.Connection) -> Iterator[None]:
     """
     driver: Any = connection.connection.driver_connection
 
-    def decide(action: int, *_: object) -> int:
+    changed = []
+
+    def decide(action: int, _: object, value: object, *__: object) -> int:
+        if action in _OUTLIVE or (action == sqlite3.SQLITE_PRAGMA and value is not None):
+            changed.append(action)
         allowed = action != sqlite3.SQLITE_TRANSACTION and driver.in_transaction
         return sqlite3.SQLITE_OK if allowed else sqlite3.SQLITE_DENY
 
@@ -57,6 +63,8 @@ def _authorizer(connection: sa.Connection) -> Iterator[None]:
     finally:
         if not (connection.invalidated or connection.closed):
             with_driver(connection, lambda _: driver.set_authorizer(None))
+            if changed:
+                connection.detach()  # no other run gets this connection
 
 
 def _open(connection: sa.Connection) -> bool:
@@ -74,7 +82,7 @@ def _xa(connection: sa.Connection) -> Iterator[None]:
     if not _start(connection, name):
         yield
         return
-    _allow_set_transaction(connection, name)
+    _watch_settings(connection, name)
     try:
         yield
     except BaseException as error:
@@ -104,11 +112,16 @@ def _start(connection: sa.Connection, name: str) -> bool:
     return True
 
 
-def _allow_set_transaction(connection: sa.Connection, name: str) -> None:
-    """If the handler's first statement chooses an isolation level, the transaction has to start again after it."""
+def _watch_settings(connection: sa.Connection, name: str) -> None:
+    """No other run gets a connection whose session the handler has changed.
+
+    If the handler's first statement chooses an isolation level, the transaction has to start again after it.
+    """
     first = [True]
 
     def before(_: sa.Connection, cursor: Any, statement: str, parameters: Any, *__: object) -> tuple[str, Any]:
+        if _CHANGES_SESSION.match(statement):
+            connection.detach()
         if first and first.pop() and _SET_TRANSACTION.match(statement):
             for each in (f"xa end {name}", f"xa rollback {name}", statement):
                 cursor.execute(each)

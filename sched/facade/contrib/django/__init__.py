@@ -67,7 +67,7 @@ def submit(
 
 @cache
 def _client() -> Client:
-    """A client that opens no connection, because it only uses those of Django."""
+    """A client that submits on the connections of Django."""
     return Client.open(setting("STORE"))
 
 

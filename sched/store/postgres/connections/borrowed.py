@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import psycopg
 import sqlalchemy as sa
 from psycopg.pq import TransactionStatus
-from psycopg.rows import tuple_row
 from rota.sched.base.errors import UsageError
-from rota.sched.store.postgres.connections.link import driving, is_temporary, translate
+from rota.sched.store.postgres.connections.link import PlainRows, driving, is_temporary, translate
 from rota.sched.store.transaction import run_awaited, run_now
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
@@ -34,7 +33,7 @@ def run_on(connection: object, txn: Transaction[T]) -> T:
     if isinstance(connection, Session | scoped_session):
         connection = connection.connection()
     with _as_sqlalchemy_raises(connection):
-        return run_now(_step(_PlainRows(_driver(connection)), txn))
+        return run_now(_step(PlainRows(_driver(connection)), txn))
 
 
 async def run_on_async(connection: object, txn: Transaction[T]) -> T:
@@ -42,10 +41,10 @@ async def run_on_async(connection: object, txn: Transaction[T]) -> T:
     if isinstance(connection, AsyncSession | async_scoped_session):
         connection = await connection.connection()
     with _as_sqlalchemy_raises(connection):
-        return await run_awaited(_step(_PlainRows(await _async_driver(connection)), txn))
+        return await run_awaited(_step(PlainRows(await _async_driver(connection)), txn))
 
 
-def _step(connection: _PlainRows, txn: Transaction[T]) -> Work[T]:
+def _step(connection: PlainRows, txn: Transaction[T]) -> Work[T]:
     """Errors that belong to the caller's transaction stay as they are: a conflict with another one, its time limits, its connection."""
     yield connection.execute(_SAVE)
     try:
@@ -73,16 +72,6 @@ def _as_sqlalchemy_raises(connection: object) -> Iterator[None]:
             raise
         lost = isinstance(error, psycopg.OperationalError) and (error.sqlstate or "08").startswith(("08", "57P"))
         raise sa.exc.DBAPIError.instance(None, None, error, psycopg.Error, connection_invalidated=lost) from error
-
-
-class _PlainRows:
-    """The caller's connection, but with rows as tuples."""
-
-    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
-        self._connection = connection
-
-    def execute(self, sql: Any, params: Any = None) -> Any:
-        return self._connection.cursor(row_factory=tuple_row).execute(sql, params)
 
 
 def _driver(connection: object) -> psycopg.Connection[Any]:

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
 from psycopg import errors
+from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.postgres.connections.session import BACKEND, Session
 from rota.sched.store.postgres.history_days import make_days
@@ -334,11 +335,28 @@ def driving(connection: Any, steps: Steps[T]) -> Work[T]:
         steps.close()
 
 
+class PlainRows:
+    """A connection that a user's code has set up, but with rows as tuples and psycopg's own placeholders."""
+
+    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
+        if connection.pgconn.pipeline_status:
+            raise UsageError(
+                "the connection is in pipeline mode, but a submit needs its answers at once: submit after `with pipeline()`"
+            )
+        self._connection = connection
+        self._cursor: Any = connection.cursor_factory
+        if issubclass(self._cursor, psycopg.RawCursor | psycopg.AsyncRawCursor):
+            self._cursor = psycopg.Cursor if isinstance(connection, psycopg.Connection) else psycopg.AsyncCursor
+
+    def execute(self, sql: Any, params: Any = None) -> Any:
+        return self._cursor(self._connection, row_factory=tuple_row).execute(sql, params)
+
+
 def drive(connection: psycopg.Connection[Any], steps: Steps[T]) -> T:
     """Runs steps on a synchronous connection, inside the caller's transaction."""
-    return run_now(driving(connection, steps))
+    return run_now(driving(PlainRows(connection), steps))
 
 
 async def drive_async(connection: psycopg.AsyncConnection[Any], steps: Steps[T]) -> T:
     """The asyncio twin of `drive`."""
-    return await run_awaited(driving(connection, steps))
+    return await run_awaited(driving(PlainRows(connection), steps))

@@ -32,6 +32,8 @@ PROBE_SECONDS = 0.1
 """A probe that takes this much longer than twice the fastest one has found no server connection."""
 PAUSES = 0.05, 1.0
 """The shortest and the longest pause after such a probe."""
+FUTILE = 6
+"""If no probe succeeds although a transaction has given way so many times, the pooler lends whole sessions. Giving way frees nothing then."""
 CROWDED_SECONDS = 10.0
 """For this long after such a probe, the transactions of a process try one at a time."""
 
@@ -54,6 +56,7 @@ class Headroom:
         self._pause = PAUSES[0]
         self._closed_until = self._crowded_until = 0.0
         self._trying = False
+        self._given_way = 0
 
     def enter(self, connection: sa.Connection, begin: Callable[[], None], give_back: Callable[[], None]) -> None:
         """Begins a transaction once another server connection is left. Raises Unreachable after WAIT_SECONDS."""
@@ -90,12 +93,14 @@ class Headroom:
     def _has_spare(self, connection: sa.Connection) -> bool:
         with self._lock:
             probe = self._probe = self._probe or self._thread.submit(self._run_probe)
+        if self._given_way >= FUTILE:
+            return True
         _wait(connection, probe, PROBE_SECONDS + (2 * self._fastest if self._fastest < math.inf else 0))
-        if probe.done():
-            probe.result()
+        if probe.done() and probe.exception() is None:
             self._pause = PAUSES[0]
             return True
         now = time.monotonic()
+        self._given_way += now >= self._closed_until
         self._closed_until = now + self._pause * random.uniform(0.5, 1.5)  # noqa: S311 - jitter
         self._crowded_until, self._pause = now + CROWDED_SECONDS, min(PAUSES[1], 2 * self._pause)
         return False
@@ -105,6 +110,7 @@ class Headroom:
             self._probe = None
         began = time.monotonic()
         self._link.run(_nothing())
+        self._given_way = 0
         self._fastest = min(self._fastest, time.monotonic() - began, 1.0)
 
 

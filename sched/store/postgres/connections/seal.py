@@ -8,15 +8,16 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 import psycopg
 from psycopg import sql
 from psycopg.pq import TransactionStatus
+from psycopg.rows import tuple_row
 from rota.sched.base.errors import Refused
 from rota.sched.handlers.context import CURRENT
 from rota.sched.store.common.seal import forbidden, is_async, with_driver
-from rota.sched.store.postgres.connections.ending_commands import ending
+from rota.sched.store.postgres.connections.ending_commands import changes_session, ending
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -27,12 +28,17 @@ if TYPE_CHECKING:
 
 _HOLDERS: WeakKeyDictionary[psycopg.BaseConnection[Any], Context | None] = WeakKeyDictionary()
 """The connections that are sealed, each with the attempt that uses it."""
+_CHANGED: WeakSet[psycopg.BaseConnection[Any]] = WeakSet()
+"""The connections whose handler has changed a setting, which the next run must not inherit."""
+# This runs before the commit, because a pooler then lends the session to others. Deferred triggers still get the handler's settings.
+_RESET = "set constraints all immediate; reset all; reset role"
 
 
 @contextmanager
 def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
     """Begins a transaction that the handler cannot end. Commits it at the end of the block, or rolls back after an error."""
     driver: Any = connection.connection.driver_connection
+    driver.row_factory = tuple_row  # an earlier handler may have chosen another
     driver.cursor_factory = _AsyncCursor if is_async(connection) else _Cursor
     block = _Block(connection)
     if driver.prepare_threshold is None:  # see `session.pooled`
@@ -42,6 +48,8 @@ def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
     _HOLDERS[driver] = CURRENT.get()
     try:
         yield
+        if driver in _CHANGED:
+            with_driver(connection, lambda _: driver.execute(_RESET, prepare=False))
     except BaseException as error:
         if not driver.closed:
             block.end(error)
@@ -50,6 +58,7 @@ def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
         block.end(None)
     finally:
         del _HOLDERS[driver]
+        _CHANGED.discard(driver)
 
 
 class _Block:
@@ -84,8 +93,10 @@ class _Checking:
         if connection in _HOLDERS:
             if connection.pgconn.transaction_status == TransactionStatus.IDLE:
                 raise forbidden("ending the transaction")
-            if command := ending(_text(query, connection)):
+            if command := ending(text := _text(query, connection)):
                 raise forbidden(command)
+            if changes_session(text):
+                _CHANGED.add(connection)
         return query
 
     def execute(self, query: Any, *args: Any, **options: Any) -> Any:

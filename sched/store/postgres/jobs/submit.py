@@ -16,6 +16,7 @@ from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import KEY_SECONDS, JobRef, NewJob, repetition
 from rota.sched.model.planning import first_due
+from rota.sched.store.apart import apart
 from rota.sched.store.common.on_conflict import take_key
 from rota.sched.store.postgres.fragments import (
     ASLEEP_UNTIL,
@@ -30,7 +31,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import AccessStatements, may
-from rota.sched.store.transaction import Query, Steps, Transaction
+from rota.sched.store.transaction import Query, Steps, Transaction, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
@@ -77,6 +78,9 @@ NEW_QUEUES = """known as (
   on conflict do nothing
 ),
 """
+MISSING_QUEUES = (
+    "select name from unnest(%s::text[]) x(name) where not exists (select from rota.queue q where q.name = x.name)"
+)
 QUEUES_ARE_KNOWN = """where not exists (
     select from unnest(%(queue)s::text[]) x(name) where not exists (select from rota.queue q where q.name = x.name))"""
 
@@ -86,8 +90,8 @@ def _columns(*, keyed: bool, recurring: bool) -> dict[str, str]:
 
 
 @cache
-def submit_text(*, keyed: bool, recurring: bool, new_queues: bool) -> str:
-    """The statement that stores jobs. Without `new_queues`, it stores nothing if any job's queue is unknown.
+def submit_text(*, keyed: bool, recurring: bool, new_queues: bool | None) -> str:
+    """The statement that stores jobs. Without `new_queues`, it stores nothing if any job's queue is unknown. None ignores queues.
 
     `offset 0` hides the lengths of the arrays from the planner. With a known length a new plan looks cheaper than the prepared
     one, so the planner would plan every submit again. The statement notifies schedulers only if they would sleep past a job's
@@ -99,7 +103,7 @@ def submit_text(*, keyed: bool, recurring: bool, new_queues: bool) -> str:
 with input as materialized (
   select i.* from (select {", ".join(f"%({name})s::{kind}[] as {name}" for name, kind in columns.items())} offset 0) given
   cross join lateral unnest({", ".join(f"given.{name}" for name in columns)}) i({", ".join(columns)})
-  {"" if new_queues else QUEUES_ARE_KNOWN}
+  {QUEUES_ARE_KNOWN if new_queues is False else ""}
 ),
 {KEYED if keyed else ""}{NEW_QUEUES if new_queues else ""}stored as (
   insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, submitter, args, policy, created_at
@@ -229,7 +233,7 @@ class SubmissionStatements(AccessStatements):
             # Read the time as text: a borrowed connection may have a DateStyle that the driver cannot parse.
             ((text,),) = yield Query(f"select {tick('clock_timestamp()')}")
             now = datetime.fromisoformat(text)
-        new_queues = False
+        new_queues: bool | None = False
         while left := [job for job in jobs if job.id not in answers]:
             once = {
                 (job.scope, job.key or job.id): job for job in reversed(left)
@@ -242,10 +246,16 @@ class SubmissionStatements(AccessStatements):
             if once:
                 batch = list(reversed(once.values()))
                 answers |= yield from _store(batch, now, new_queues=new_queues, always_wake=always_wake)
-            new_queues = True
+            if new_queues is False and len(answers) < len(jobs):
+                new_queues = None if always_wake and (yield from self._add_queues_apart(jobs)) else True
         if repeated:
             yield Query(UNDO_REPEATED, {"ids": [job.id for job in jobs]})
         return [answers[job.id] for job in jobs]
+
+    def _add_queues_apart(self, jobs: Sequence[NewJob]) -> Steps[bool]:
+        """Returns whether all queues exist. A new row in the caller's transaction would hold up the workers of its queue."""
+        names = [name for (name,) in (yield Query(MISSING_QUEUES, [sorted({job.queue for job in jobs})]))]
+        return not names or bool(apart(self, _add_queues(names)))
 
     def _refusals(self, jobs: Sequence[NewJob]) -> Steps[dict[str, JobRef | Refused]]:
         """The jobs that AMQP users may not submit, by id, with the reason."""
@@ -280,8 +290,14 @@ class SubmissionStatements(AccessStatements):
         return Cancelled(bool(jobs), runs, stopping, running)
 
 
+@transaction(single=True, again=True)
+def _add_queues(names: Sequence[str]) -> Steps[bool]:
+    yield Query("insert into rota.queue (name) select unnest(%s::text[]) on conflict do nothing", [names])
+    return True
+
+
 def _store(
-    jobs: Sequence[NewJob], now: datetime | None, *, new_queues: bool, always_wake: bool
+    jobs: Sequence[NewJob], now: datetime | None, *, new_queues: bool | None, always_wake: bool
 ) -> Steps[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
