@@ -21,7 +21,7 @@ ALIVE = "select count(*) from pg_stat_activity where application_name = 'rota fi
 def test_pgl_01_writers_of_the_same_rows_lock_them_in_one_order(house):
     """Four workers begin and release the same 300 runs, each in a different order.
 
-    Without `sorted` in `begin` and `give_back` (sched/store/postgres/jobs/begin_and_end.py), they deadlock.
+    Without `_FREE` in BEGIN, or `sorted` in `_settle` (sched/store/postgres/jobs/begin_and_end.py), they deadlock.
     """
     scheduler = house.join()
     house.submit(*(house.job() for _ in range(300)))
@@ -33,7 +33,7 @@ def test_pgl_01_writers_of_the_same_rows_lock_them_in_one_order(house):
         for _ in range(10):
             mine = dice.sample(refs, 200)
             begun = link.run(house.store.begin(workers[n], mine)).begun
-            back = [End(b.key, b.fence, "release") for b in begun]
+            back = [End(b.key, b.fence, "release", waits=True) for b in begun]
             dice.shuffle(back)
             link.run(house.store.settle(back))
             link.run(house.store.settle([End(key, 1, "release") for key, _ in mine]))
@@ -51,7 +51,7 @@ def test_pgl_01_a_transaction_that_deadlocks_with_another_application_is_retried
     begun = sorted(house.begin(worker, *house.claim(scheduler)), key=lambda b: b.key)
     lock = "select from rota.run where job_id = %s for update"
     waits = "select count(*) from pg_stat_activity where wait_event_type = 'Lock' and datname = current_database()"
-    ends = house.store.settle([End(b.key, b.fence, "succeeded") for b in begun])
+    ends = house.store.settle([End(b.key, b.fence, "succeeded", waits=True) for b in begun])
     with (
         ThreadPoolExecutor(1) as pool,
         closing(house.store.link("field")) as link,
@@ -61,8 +61,7 @@ def test_pgl_01_a_transaction_that_deadlocks_with_another_application_is_retried
         link.connection().execute("set deadlock_timeout = '10s'")
         stranger.execute(lock, [begun[1].key.job_id])
         written = pool.submit(link.run, ends)
-        while house.sql(waits) == [(0,)]:
-            pass
+        until(lambda: house.sql(waits) != [(0,)])
         # Our session has waited longer, so the server aborts its transaction.
         stranger.execute(lock, [begun[0].key.job_id])
         stranger.commit()
