@@ -31,6 +31,8 @@ def log_attempt(attempt: Attempt, end: End) -> None:
         error = json.loads(end.error) if end.error else None
         why = f"{error['type']}: {error['message']}" if error else end.reason
         log.info("run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
+    elif attempt.superseded:
+        log.info("run %s was taken from attempt %s (fence %s)", end.key, attempt.run.attempt, end.fence)
 
 
 def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:

@@ -259,6 +259,10 @@ def test_a_run_survives_the_delivery_limit_of_its_queue(outcomes, management, br
     management.request("PUT", f"/api/policies/{vhost}/limit", policy)
     outcomes.submit("delivery limit", "returns", "tried")
     outcomes.until("the run to wait", lambda: outcomes.state("delivery limit") == "waiting")
+    published = (
+        "select exists (select from rota.run r join rota.member m on m.watermark >= r.dispatch where r.job_id = %s)"
+    )
+    outcomes.until("its message", lambda: outcomes.value(published, outcomes.ids["delivery limit"]))
     with closing(pika.BlockingConnection(pika.URLParameters(broker_url))) as connection:
         channel = connection.channel()
         until_set_ready(outcomes, channel, "delivery limit")

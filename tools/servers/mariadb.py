@@ -46,7 +46,8 @@ class MariaDB(Instance):
 
     def _options(self) -> list[str]:
         root = ["--user=root"] if os.geteuid() == 0 else []
-        return ["--no-defaults", f"--datadir={self.data}", *root]
+        # A server that starts deletes all temporary tables in its tmpdir, those of other servers too.
+        return ["--no-defaults", f"--datadir={self.data}", f"--tmpdir={self.folder}", *root]
 
     def _make(self) -> None:
         if (self.data / "mysql").exists():
