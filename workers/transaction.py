@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
-from rota.sched.handlers.context import CURRENT
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.workers.attempt import success
 from rota.workers.forks import end_fork
@@ -178,10 +177,9 @@ class HandlerTransaction:
 
 @contextmanager
 def _checking_out() -> Iterator[None]:
-    """Takes a connection from the pool. The pool's own statements belong to no run, and a full pool is not the handler's fault."""
+    """Takes a connection from the pool. A full pool is not the handler's fault."""
     from sqlalchemy import exc  # noqa: PLC0415 - the engine has imported it
 
-    before = CURRENT.set(None)
     try:
         yield
     except exc.TimeoutError as error:
@@ -189,8 +187,6 @@ def _checking_out() -> Iterator[None]:
             "other runs of this worker kept all its connections for ctx.transaction() for 30 s: shorten their transactions, "
             "or use more workers with a lower ROTA_CONCURRENCY"
         ) from error
-    finally:
-        CURRENT.reset(before)
 
 
 def check(attempt: Attempt, refused: dict[RunKey, Standing]) -> None:

@@ -179,6 +179,19 @@ async def test_a_lost_connection_spends_no_attempt(house, form):
 
 
 @FORMS
+async def test_connections_that_were_closed_in_the_pool_are_replaced(house, form):
+    async with context(house) as (ctx, _):
+        with pytest.raises(ZeroDivisionError):
+            await write(ctx, form, lambda _: 1 / 0)
+        house.sql(
+            "select pg_terminate_backend(pid, 60000) from pg_stat_activity"
+            " where datname = current_database() and application_name = 'rota handlers'"
+        )
+        await write(ctx, form)
+        assert effects(house) == 1
+
+
+@FORMS
 async def test_an_error_of_another_database_spends_an_attempt(house, form):
     def elsewhere(_):
         raise psycopg.errors.DiskFull

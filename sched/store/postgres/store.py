@@ -159,7 +159,6 @@ class PostgresStore(
             "pool_size": size,
             "max_overflow": 0,
             "pool_timeout": 30,
-            "pool_pre_ping": True,
             "connect_args": options,
         }
 

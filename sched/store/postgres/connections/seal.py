@@ -7,6 +7,7 @@ SQL text that does the same.
 from __future__ import annotations
 
 from contextlib import contextmanager
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -32,19 +33,15 @@ _CHANGED: WeakSet[psycopg.BaseConnection[Any]] = WeakSet()
 """The connections whose handler has changed a setting, which the next run must not inherit."""
 # This runs before the commit, because a pooler then lends the session to others. Deferred triggers still get the handler's settings.
 _RESET = "set constraints all immediate; reset all; reset role"
+_LONG = 4000
+"""Longer statements usually contain their data, so a cache would only keep their memory."""
 
 
 @contextmanager
 def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
     """Begins a transaction that the handler cannot end. Commits it at the end of the block, or rolls back after an error."""
-    driver: Any = connection.connection.driver_connection
-    driver.row_factory = tuple_row  # an earlier handler may have chosen another
-    driver.cursor_factory = _AsyncCursor if is_async(connection) else _Cursor
     block = _Block(connection)
-    if driver.prepare_threshold is None:  # see `session.pooled`
-        headroom.enter(connection, block.begin, lambda: block.end(psycopg.Rollback()))
-    else:
-        block.begin()
+    driver = _begin(connection, block, headroom)
     _HOLDERS[driver] = CURRENT.get()
     try:
         yield
@@ -59,6 +56,28 @@ def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
     finally:
         del _HOLDERS[driver]
         _CHANGED.discard(driver)
+
+
+def _begin(connection: sa.Connection, block: _Block, headroom: Headroom) -> Any:
+    """Begins the transaction, and returns the driver's connection. BEGIN also finds connections that were closed in the pool."""
+    while True:
+        driver: Any = connection.connection.driver_connection
+        used = issubclass(driver.cursor_factory, _Checking)
+        driver.row_factory = tuple_row  # an earlier handler may have chosen another
+        driver.cursor_factory = _AsyncCursor if is_async(connection) else _Cursor
+        try:
+            if driver.prepare_threshold is None:  # see `session.pooled`
+                headroom.enter(connection, block.begin, lambda: block.end(psycopg.Rollback()))
+            else:
+                block.begin()
+        except psycopg.OperationalError:
+            if not used:
+                raise
+            connection.invalidate()
+            connection.rollback()
+            connection.begin()
+        else:
+            return driver
 
 
 class _Block:
@@ -93,9 +112,11 @@ class _Checking:
         if connection in _HOLDERS:
             if connection.pgconn.transaction_status == TransactionStatus.IDLE:
                 raise forbidden("ending the transaction")
-            if command := ending(text := _text(query, connection)):
+            text = _text(query, connection)
+            command, changes = _effects(text) if len(text) < _LONG else _effects.__wrapped__(text)
+            if command:
                 raise forbidden(command)
-            if changes_session(text):
+            if changes:
                 _CHANGED.add(connection)
         return query
 
@@ -118,6 +139,11 @@ class _Cursor(_Checking, psycopg.Cursor[Any]):
 
 class _AsyncCursor(_Checking, psycopg.AsyncCursor[Any]):
     pass
+
+
+@lru_cache(maxsize=256)
+def _effects(text: str) -> tuple[str | None, bool]:
+    return ending(text), changes_session(text)
 
 
 def _text(query: Any, connection: psycopg.BaseConnection[Any]) -> str:

@@ -42,7 +42,6 @@ _FREE = """exists (select from rota.run o where (o.job_id, o.scheduled_for) >= (
 
 A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
 """
-_MAY_END = f"(%(waits)s or {_FREE})"
 
 BEGIN = f"""
 with {LIVE_MEMBER},
@@ -123,7 +122,7 @@ with gone as (
   using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[],
     %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[])
     with ordinality x(id, tick, xfence, outcome, reason, result, error, n)
-  where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+  where {_FREE} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   returning r.*, x.outcome, x.reason, x.result, x.error, x.n
 ),
 past as (
@@ -155,7 +154,7 @@ from (
     select from rota.run r join rota.limits l on {covers("r")} where {SAME_RUN.replace("x.", "y.")})) as again
   from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(errors)s::jsonb[],
     %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
-where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+where {_FREE} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   and not r.cancel_requested
 returning x.n, r.limits
 """
@@ -166,7 +165,7 @@ update rota.run r set
   progress = case x.kind when 'progress' then x.value || jsonb_build_object('at', {tick("clock_timestamp()")}) else r.progress end
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(results)s::jsonb[])
   with ordinality x(id, tick, xfence, kind, value, n)
-where {_MAY_END} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
+where {_FREE} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
 """
 
 PARDON = f"""
@@ -194,6 +193,9 @@ _STATEMENTS = {
     "completed": APPEND,
     "pardon": PARDON,
 }
+
+_WAITING = {statement: statement.replace(f"{_FREE} and ", "") for statement in (FINISH, RETURN, KEEP)}
+"""The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `_FREE`."""
 
 OWNED = f"""
 select {_KEY}, r.fence, r.attempt, r.cancel_requested
@@ -298,7 +300,7 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     # FINISH comes last. If a deadlock repeats another statement, no run has already ended without the worker's knowledge.
     for statement in sorted(batches, key=lambda each: each is FINISH):
         batch = batches[statement]
-        rows = yield Query(statement, _ends(batch))
+        rows = yield Query(_WAITING[statement] if any(end.waits for end in batch) else statement, _ends(batch))
         if len(rows) < len(batch):
             stored = {batch[row[0] - 1].key for row in rows}
             missing |= {end.key: end for end in batch if end.key not in stored}
@@ -334,7 +336,7 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
-    keys, fences, kinds, reasons, results, errors, seconds, redispatch, _, waits = zip(*ends, strict=True)
+    keys, fences, kinds, reasons, results, errors, seconds, redispatch, *_ = zip(*ends, strict=True)
     return {
         **_keys(keys),
         "fences": array(fences),
@@ -344,5 +346,4 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "errors": sparse(errors),
         "seconds": array(seconds),
         "redispatch": array(redispatch),
-        "waits": any(waits),
     }
