@@ -10,8 +10,10 @@ from __future__ import annotations
 import sys
 import threading
 import traceback
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.errors import RotaError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Heartbeat, stack
 from rota.sched.model.run import entry
@@ -42,6 +44,11 @@ class WorkerHeartbeat(Heartbeat):
     def __init__(self, *args: Any, running: Mapping[Any, Attempt], **options: Any) -> None:
         super().__init__(*args, **options)
         self._running = running
+
+    def run(self) -> None:
+        with suppress(RotaError):  # connects before handlers can take all connections
+            self._link.run(self._store.identity())
+        super().run()
 
     def blocked_by(self) -> str:
         attempt = blocker()

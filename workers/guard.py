@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.store.common.seal import forbidden
+from rota.sched.store.common.seal import CHANGED, forbidden
 from rota.workers.sessions import Sessions
 
 if TYPE_CHECKING:
@@ -65,6 +65,8 @@ class Guard:
                 connection.invalidate()  # its state is unknown
             raise
         finally:
+            if not (connection.closed or connection.invalidated) and connection.info.get(CHANGED):
+                connection.invalidate()
             connection.close()
 
     def break_off(self, what: str) -> None:

@@ -14,7 +14,7 @@ import logging
 import math
 import multiprocessing as mp
 import time
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -145,7 +145,8 @@ class Worker:
 
     async def _run(self, stop: asyncio.Event) -> None:
         identity = await self._begin_link.run(self._store.identity())  # fails at once if the store is not usable
-        await self.announce(self._begin_link)
+        # This also opens the link for ends, before handlers can take all connections that the server or a pooler has left.
+        await self.announce(self._end_link)
         if any(handler.limit for handler in self._app.handlers.values()):
             await self._begin_link.run(self._store.limits(EnforceLimits()))
         await self._publisher.start(store=identity)
@@ -219,10 +220,6 @@ class Worker:
             figures=lambda: (self._figures(trust, pipeline), None),
             running=pipeline.running,
         )
-        # Handlers may take all connections that the server or a pooler has left, so the worker opens its own first.
-        with suppress(RotaError):
-            await self._end_link.run(store.identity())
-            await asyncio.to_thread(heart.connect)
         heart.start()
         beginning, ending = (asyncio.create_task(half) for half in (pipeline.begin_runs(), pipeline.end_runs()))
         try:

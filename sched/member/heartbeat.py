@@ -140,10 +140,6 @@ class Heartbeat(threading.Thread):
         Only this thread's pauses count: a frozen process is not stuck.
         """
 
-    def connect(self) -> None:
-        """Opens the connection before the thread starts. Otherwise the first heartbeat opens it."""
-        self._link.run(self._store.identity())
-
     def run(self) -> None:
         """The loop of the thread."""
         pause = self._beat

@@ -12,6 +12,10 @@ if TYPE_CHECKING:
     import sqlalchemy as sa
 
 
+CHANGED = "rota changed"
+"""A seal sets this key in `connection.info` if the handler has changed the session. No other run gets that connection."""
+
+
 def forbidden(what: str) -> Refused:
     """The error for a handler that tries to end its transaction."""
     return Refused(

@@ -9,7 +9,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.store.common.seal import causes, forbidden, with_driver
+from rota.sched.store.common.seal import CHANGED, causes, forbidden, with_driver
 from sqlalchemy import exc
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def _authorizer(connection: sa.Connection) -> Iterator[None]:
         if not (connection.invalidated or connection.closed):
             with_driver(connection, lambda _: driver.set_authorizer(None))
             if changed:
-                connection.detach()  # no other run gets this connection
+                connection.info[CHANGED] = True
 
 
 def _open(connection: sa.Connection) -> bool:
@@ -121,7 +121,7 @@ def _watch_settings(connection: sa.Connection, name: str) -> None:
 
     def before(_: sa.Connection, cursor: Any, statement: str, parameters: Any, *__: object) -> tuple[str, Any]:
         if _CHANGES_SESSION.match(statement):
-            connection.detach()
+            connection.info[CHANGED] = True
         if first and first.pop() and _SET_TRANSACTION.match(statement):
             for each in (f"xa end {name}", f"xa rollback {name}", statement):
                 cursor.execute(each)
