@@ -45,7 +45,8 @@ def test_a_service_that_is_away_gets_one_call_after_each_pause(limited):
     limited.until("all runs", lambda: limited.value("select count(*) from rota.history") == 60)
     failed = [at for at, up in calls(limited) if not up]
     probes = [at for at in failed if at > failed[0] + 1.0]
-    assert len(failed) - len(probes) <= 10, "the runs that had begun before the breaker opened"
+    # The breaker opens at the fifth failure. Each of the four before it can give its slot, one of ten, to another run.
+    assert len(failed) - len(probes) <= 10 + 4, "the runs that had begun before the breaker opened"
     assert len(probes) >= 3
     assert all(later - earlier > 0.9 for earlier, later in pairwise(probes))
     assert limited.value("select max(attempt) from rota.history where outcome = 'succeeded'") == 1
