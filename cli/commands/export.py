@@ -90,8 +90,10 @@ def _whole_file(path: Path, *, force: bool) -> Iterator[BinaryIO]:
 
     Raises Refused if the file cannot be written, or if it exists and `force` is False.
     """
-    part = path.with_name(f".{path.name}.{os.getpid()}.part")
+    part = path.parent / f".{path.name}.{os.getpid()}.part"
     try:
+        if path.is_dir():
+            raise Refused(f"{path} is a folder: give --out the name of a file")
         if path.exists() and not force:
             raise Refused(f"{path} already exists: give --force to replace it, or another --out")
         with part.open("xb") as sink:
