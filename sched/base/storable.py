@@ -1,4 +1,4 @@
-"""What every store can keep of a text or a JSON value. Pure.
+"""Converts text and JSON to a form that every store can keep. Pure.
 
 Postgres keeps JSON as jsonb, which has no order of keys, no -0.0 and no exponents. The other stores keep the text. To make them
 behave alike, Rota writes to jsonb through `for_jsonb`, and reads the values of users with `loads`.

@@ -1,4 +1,4 @@
-"""What the stores share to seal the transaction of a handler, so that only Rota can end it (`SqlConnections.seal`)."""
+"""Shared code for seals, which keep a handler from ending its transaction (`SqlConnections.seal`)."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ PROBE_SECONDS = 0.1
 PAUSES = 0.05, 1.0
 """The shortest and the longest pause after such a probe."""
 FUTILE = 6
-"""If no probe succeeds although a transaction has given way so many times, the pooler lends whole sessions. Giving way frees nothing then."""
+"""After this many rollbacks without a successful probe, Rota assumes a pooler in session mode, where a rollback frees no connection."""
 CROWDED_SECONDS = 10.0
 """For this long after such a probe, the transactions of a process try one at a time."""
 

@@ -1,1 +1,1 @@
-"""What people and programs look up: lists, the status and checks."""
+"""Statements for lists, the status and checks."""

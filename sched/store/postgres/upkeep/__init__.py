@@ -1,1 +1,1 @@
-"""What members do beside jobs: heartbeats, sweeps, events and housekeeping."""
+"""Heartbeats, sweeps, events and housekeeping."""
