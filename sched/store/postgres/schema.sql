@@ -1,0 +1,464 @@
+-- The schema of the Postgres store after all migrations, for reading. `rota migrate` does not use this file: change the schema with a
+-- migration (docs/contributing/compatibility.md), and then repeat the change here. tests/store/test_schema.py compares the two.
+--
+-- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. Their shared columns have a
+-- comment where they first appear. A job id and a `scheduled_for` identify a run.
+--
+-- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; events; submits from SQL; first rows.
+
+create schema rota;
+
+create sequence rota.number cache 1;        -- for dispatch numbers, fences and events; the numbers are only compared
+
+
+-- JOBS AND RUNS
+
+-- Rows enter and leave `job` and `run` within seconds, and every claim reads the dead entries at the start of an index. So both tables
+-- are vacuumed early and without pauses.
+create table rota.job (
+  id uuid primary key,
+  part smallint not null,                   -- the last byte of id & 63; schedulers share the parts among them
+  name text,
+  request text,                             -- a hash of the request, for jobs with a name
+  -- What runs.
+  queue text not null,
+  handler text not null,
+  args jsonb not null,
+  policy jsonb,                             -- the job's own retry, timeout, expires and expect
+  tenant text,
+  submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
+  -- When it runs.
+  schedule jsonb,                           -- null for one-off jobs
+  scheduled_for timestamptz not null,       -- the nominal time of the next run
+  next_run_at timestamptz not null,         -- when that run is due (jitter moves it)
+  runs_left integer,                        -- ticks that may still become runs; null for any number
+  missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
+  held boolean not null default false,      -- the schedule waits for the end of one of its runs
+  zone_data text collate "C",               -- the IANA release that computed scheduled_for, and the UTC offset at that time
+  ahead timestamptz[],                      -- ticks from the first time up to the second ran while the clock was ahead
+  -- What happened to it.
+  created_at timestamptz not null,
+  version integer not null default 1,       -- 1, plus 1 for each change of its definition
+  changes jsonb,                            -- an array, the latest last: what was done, when, by whom, and why
+  paused boolean not null default false,
+  paused_by text,                           -- null if a scheduler paused it, and not a user
+  paused_reason text,
+  paused_at timestamptz,
+  -- The checks refuse rows, written by hand, that would make a whole claim fail.
+  constraint job_args check (jsonb_typeof(args) = 'object'),
+  constraint job_policy check (jsonb_typeof(policy) = 'object' and coalesce(policy -> 'expires' between '0' and '10000000000', true)),
+  constraint job_runs check (runs_left >= 0),
+  constraint job_times check (
+    least(scheduled_for, next_run_at) >= '0001-01-01 00:00+00' and greatest(scheduled_for, next_run_at) < '10000-01-01 00:00+00')
+) with (fillfactor = 80, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
+        autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
+create index job_due on rota.job (part, queue, next_run_at) where schedule is null and not paused;
+create index job_schedule on rota.job (queue, next_run_at) where schedule is not null and not paused and not held;
+create index job_held on rota.job (id) where held;
+create index job_paused on rota.job (queue) where paused;
+create index job_expect on rota.job (id) where policy ? 'expect';
+create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
+create unique index job_name on rota.job (name) where name is not null;
+
+create table rota.run (
+  job_id uuid not null,
+  scheduled_for timestamptz not null,
+  part smallint not null,
+  state text not null constraint run_state check (state in ('waiting', 'running', 'retrying', 'held')),
+  -- Copied from the job.
+  queue text not null,
+  handler text not null,
+  args jsonb not null,
+  policy jsonb,
+  tenant text,
+  submitter text,
+  -- The claim.
+  due_at timestamptz not null,
+  claimed_at timestamptz not null,
+  expires_at timestamptz,                   -- too late to begin from then on; null for no limit
+  catchup boolean not null default false,   -- whether it was claimed late
+  missed integer default 0,                 -- ticks skipped between the previous run and this one
+  limits text collate "C",                  -- the queue, and the limits with their keys
+  -- The message.
+  ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held
+  dispatch bigint not null,                 -- the number in the run's one valid message
+  scheduler bigint,                         -- the member that gave this number
+  dispatched_at timestamptz,                -- when the run got a later number; the first one dates from claimed_at
+  audits smallint not null default 0,       -- how often its message was assumed lost
+  unknown_since timestamptz,                -- when a worker of its queue first lacked its handler
+  -- The attempts.
+  owner bigint,                             -- the worker that runs it
+  fence bigint,                             -- the fence of the attempt that may write
+  begun_at timestamptz,
+  attempt integer not null default 0,       -- attempts spent, including the running one
+  losses smallint not null default 0,       -- workers lost since the claim or redrive
+  errors jsonb,                             -- an array, one entry for each failed attempt
+  retry_at timestamptz,
+  checkpoint jsonb,                         -- the latest one of its attempts
+  progress jsonb,                           -- the latest report of the running attempt
+  -- What users did to it.
+  cancel_requested boolean not null default false,
+  cancel_reason text,                       -- who cancelled it, and why
+  lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
+  primary key (job_id, scheduled_for),
+  constraint run_owned check ((state = 'running') = (owner is not null and fence is not null)),
+  constraint run_retry check ((state = 'retrying') = (retry_at is not null))
+) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02,
+        autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0.1);
+-- `not valid`: Postgres checks every write, but has not scanned the rows that an upgraded store already had.
+alter table rota.run
+  add constraint run_held check ((state = 'held') = (ready_at is not distinct from '9999-12-31 00:00+00')) not valid,
+  add constraint run_counts check (attempt between -1000000000 and 1000000000 and losses between 0 and 1000) not valid,
+  add constraint run_lists check (jsonb_typeof(errors) = 'array' and jsonb_typeof(lineage) = 'array') not valid,
+  add constraint run_times check (
+    least(scheduled_for, due_at, claimed_at, dispatched_at, begun_at, retry_at, ready_at, expires_at, unknown_since)
+      >= '0001-01-01 00:00+00'
+    and greatest(scheduled_for, due_at, claimed_at, dispatched_at, begun_at, retry_at, ready_at, expires_at, unknown_since)
+      < '10000-01-01 00:00+00') not valid;
+-- The indexes find held runs by `ready_at`. No index mentions `state`, so that the update of a begin stays heap-only.
+create index run_ready on rota.run (part, queue, ready_at) where ready_at is not null;
+create index run_claimed on rota.run (claimed_at) where ready_at is distinct from '9999-12-31 00:00+00';
+create index run_slots on rota.run (limits) where limits is not null and ready_at is distinct from '9999-12-31 00:00+00';
+create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
+create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
+
+-- Append-only, with one partition for each day. history_days.py creates the days, and upkeep/retention.py drops them.
+create table rota.history (
+  job_id uuid not null,
+  scheduled_for timestamptz not null,
+  ended_at timestamptz not null,
+  outcome text not null,
+  reason text,
+  result jsonb,
+  queue text not null,
+  handler text not null,
+  args jsonb not null,
+  tenant text,
+  submitter text,
+  due_at timestamptz not null,
+  claimed_at timestamptz,
+  owner bigint,
+  fence bigint,
+  begun_at timestamptz,
+  attempt integer not null,
+  losses smallint not null,
+  errors jsonb,
+  lineage jsonb
+) partition by range (ended_at);
+create index history_latest on rota.history (job_id, ended_at);
+create index history_ended on rota.history using brin (ended_at) with (pages_per_range = 32, autosummarize = on);
+
+-- A row has all that a redrive needs to make a live run again.
+create table rota.dead (
+  job_id uuid not null,
+  scheduled_for timestamptz not null,
+  part smallint not null,
+  died_at timestamptz not null,
+  reason text not null,
+  queue text not null,
+  handler text not null,
+  args jsonb not null,
+  policy jsonb,
+  tenant text,
+  submitter text,
+  due_at timestamptz not null,
+  claimed_at timestamptz not null,
+  catchup boolean not null default false,
+  missed integer default 0,
+  owner bigint,
+  fence bigint,
+  begun_at timestamptz,
+  attempt integer not null,
+  losses smallint not null,
+  errors jsonb,
+  lineage jsonb,
+  primary key (job_id, scheduled_for)
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
+create index dead_queue on rota.dead (queue, died_at);
+
+
+-- WHAT DECIDES ABOUT THEM
+
+create table rota.key (                     -- idempotency keys
+  scope text not null,
+  key text not null,
+  job_id uuid not null,
+  request text not null,                    -- a hash of the request; another request with the same key is refused
+  until timestamptz not null,
+  primary key (scope, key)
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+create index key_until on rota.key (until);
+
+create table rota.queue (
+  name text primary key,
+  cap integer not null default 20000,       -- the most runs that are published but have not begun
+  created_at timestamptz not null default clock_timestamp(),
+  paused boolean not null default false,
+  paused_by text,
+  paused_reason text,
+  paused_at timestamptz
+);
+
+-- A run that has limits is `held` until each of them has room.
+create table rota.limits (
+  name text primary key,                    -- the name of a limit in the code, queue:NAME or tenant:NAME
+  handlers text[] not null default '{}',
+  key text,                                 -- the argument that is the key, or tenant
+  code jsonb not null default '{}',         -- the rules from the code
+  own jsonb not null default '{}',          -- the rules that users have set, which override them
+  state jsonb not null default '{}'         -- its pause, its breaker, and whose turn is next
+) with (fillfactor = 50);
+
+create table rota.access (                  -- the rights of AMQP users
+  username text not null,                   -- an AMQP user, or * for every sender
+  action text not null constraint access_action check (action in ('submit', 'change', 'redrive')),
+  handler text,                             -- null for all but rota_command
+  queue text,                               -- null for all
+  tenant text                               -- null for all, empty for jobs without a tenant
+);
+create unique index access_once on rota.access (username, action, coalesce(handler, ''), coalesce(queue, ''), coalesce(tenant, '*'));
+
+create table rota.expected (                -- schedules whose policy has an `expect`
+  job_id uuid primary key,
+  expect double precision not null,         -- the longest time without a successful run, in seconds
+  since timestamptz not null,               -- there was no success after this time
+  overdue_at timestamptz                    -- null if it is not overdue
+) with (fillfactor = 50);
+
+
+-- WHAT WORKERS ANNOUNCE
+
+create table rota.handler (
+  name text not null,
+  app text not null,
+  queue text not null,
+  args_schema jsonb not null,
+  options jsonb not null default '{}',      -- such as its own retry, timeout and isolate
+  seen_at timestamptz not null,             -- when a worker last announced it
+  primary key (name, app)
+);
+
+create table rota.served (                  -- the queues that the workers of each app serve
+  queue text not null,
+  app text not null,
+  seen_at timestamptz not null,
+  primary key (queue, app)
+);
+
+
+-- MEMBERS AND UPKEEP
+
+-- `member` and `duty` have a few rows that are updated every second. They fit into a page or two if dead ones are removed quickly.
+create table rota.member (                  -- schedulers and workers
+  id bigint generated always as identity primary key,
+  kind text not null,
+  state text not null default 'live' constraint member_state check (state in ('live', 'left', 'dead')),
+  host text not null,
+  pid integer not null,
+  version text not null,
+  started_at timestamptz not null default clock_timestamp(),
+  beat_at timestamptz not null default clock_timestamp(),
+  lease_s double precision not null default 15,  -- a live member whose last heartbeat is older than this is silent
+  ended_at timestamptz,
+  watermark bigint not null default 0,      -- the broker has confirmed all its dispatches up to this number
+  wakes_at timestamptz,                     -- asleep until this time; null if awake
+  stats jsonb not null default '{}'         -- counters, current runs, and reasons why it is degraded
+) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
+create index member_live on rota.member (id) where state = 'live';
+create index member_ended on rota.member (ended_at) where state <> 'live';
+
+create table rota.duty (                    -- work for one scheduler at a time; the lock on the row is the lease
+  name text primary key,
+  ran_at timestamptz not null default to_timestamp(0),
+  told jsonb,                               -- the results of its last round
+  low timestamptz,                          -- no live run was claimed earlier
+  looked_at timestamptz                     -- how far the next low may move, once
+) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
+
+-- The store's id, in one row. Members compare it with the mark on the broker.
+create table rota.store (id uuid not null default gen_random_uuid());
+create unique index store_once on rota.store ((true));
+
+-- The latest migration that has run, in one row. Alembic keeps it.
+create table rota.migration (version_num varchar(32) not null constraint migration_pkc primary key);
+
+
+-- EVENTS
+
+-- Events wait here until a scheduler has published them. Triggers add them in the transaction of the change that they report, so
+-- an event exists if and only if its change was committed. `rota events --on` creates the other triggers (upkeep/events.py).
+
+create table rota.event (
+  number bigint primary key default nextval('rota.number'),
+  type text not null,
+  at timestamptz not null default clock_timestamp(),
+  job_id uuid,                              -- null for events of queues
+  scheduled_for timestamptz,                -- of the run, or of the job's next run
+  name text,                                -- of the schedule
+  queue text not null,
+  handler text,
+  tenant text,
+  attempts integer,
+  reason text
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+-- The functions run with the rights of the owner, because clients and workers need no rights on this table.
+
+create function rota.add_job_event() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  insert into rota.event (type, job_id, scheduled_for, name, queue, handler, tenant, reason)
+  values (tg_argv[0], new.id, new.scheduled_for, new.name, new.queue, new.handler, new.tenant,
+    case when tg_argv[0] = 'job.paused' then left(concat_ws(': ', 'paused by ' || new.paused_by, new.paused_reason), 2000) end);
+  return null;
+end $$;
+
+create function rota.add_run_event() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  insert into rota.event (type, job_id, scheduled_for, queue, handler, tenant, attempts, reason)
+  values (tg_argv[0], new.job_id, new.scheduled_for, new.queue, new.handler, new.tenant, new.attempt, left(case tg_argv[0]
+    when 'run.failed' then concat_ws(': ', new.errors -> -1 ->> 'type', new.errors -> -1 ->> 'message')
+    when 'run.redriven' then 'redriven by ' || (new.lineage -> -1 ->> 'by') end, 2000));
+  return null;
+end $$;
+
+create function rota.add_history_event() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  insert into rota.event (type, job_id, scheduled_for, queue, handler, tenant, attempts, reason)
+  values (tg_argv[0], new.job_id, new.scheduled_for, new.queue, new.handler, new.tenant, new.attempt, left(new.reason, 2000));
+  return null;
+end $$;
+
+create function rota.add_queue_event() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  insert into rota.event (type, queue, reason)
+  values (tg_argv[0], new.name,
+    case when new.paused then left(concat_ws(': ', 'paused by ' || new.paused_by, new.paused_reason), 2000) end);
+  return null;
+end $$;
+
+revoke execute on function rota.add_job_event, rota.add_run_event, rota.add_history_event, rota.add_queue_event from public;
+
+-- Deaths are rare, so this event is always on. A tick that dies again updates its row, with all columns.
+create trigger "run.dead" after insert or update of fence on rota.dead for each row execute function rota.add_history_event('run.dead');
+
+
+-- SUBMITS FROM SQL
+
+-- Submits jobs from SQL: from triggers, psql and programs in other languages (docs/guides/submitting.md). The functions run with the
+-- rights of their caller. tests/store/test_sql_submit.py compares their rows with those of the Python client.
+
+-- JSON with sorted keys and without spaces, as the client writes it.
+create function rota.canonical_json(value jsonb) returns text language plpgsql immutable strict parallel safe as $$
+begin
+  return case jsonb_typeof(value)
+    when 'object' then (
+      select concat('{', string_agg(concat(to_json(e.key), ':', rota.canonical_json(e.value)), ',' order by e.key collate "C"), '}')
+      from jsonb_each(value) e)
+    when 'array' then (
+      select concat('[', string_agg(rota.canonical_json(e.value), ',' order by e.n), ']')
+      from jsonb_array_elements(value) with ordinality e(value, n))
+    else value::text end;
+end $$;
+
+create function rota.submit(
+  handler text,
+  args jsonb default '{}',
+  at timestamptz default null,              -- now by default
+  queue text default null,                  -- the handler's by default
+  key text default null,
+  tenant text default null,
+  after interval default null               -- a delay, instead of `at`
+) returns uuid language plpgsql as $$
+#variable_conflict use_column
+declare
+  moment constant timestamptz := clock_timestamp();
+  delay constant float8 := extract(epoch from submit.after);
+  due constant timestamptz := coalesce(submit.at, moment + make_interval(secs => coalesce(delay, 0)));
+  job constant uuid := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
+    placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex');
+  short_name constant text := substring(submit.handler from '[^.]*$');
+  app_name constant text := nullif(left(submit.handler, -length(short_name) - 1), '');
+  apps text[];
+  target text;
+  body text;
+  hash text;
+  known record;
+begin
+  if jsonb_typeof(submit.args) is distinct from 'object' then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = concat('args is ', coalesce(left(submit.args::text, 100), 'null'), ': give a JSON object with the arguments by name');
+  elsif octet_length(submit.args::text) > 65536 and octet_length(rota.canonical_json(submit.args)) > 65536 then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = 'args have more than 65536 bytes of JSON: store them elsewhere and pass a reference';
+  elsif submit.at is not null and delay is not null then
+    raise exception using errcode = 'invalid_parameter_value', message = 'a job runs either at a time or after a delay: give one of them';
+  elsif delay < 0 or due < '0001-01-01 00:00+00' or due >= '10000-01-01 00:00+00' then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = concat('the job would run at ', due, ': give a time from the year 1 to 9999, or a delay that is not negative');
+  elsif submit.tenant !~ '^[A-Za-z0-9_-]{1,100}$' then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = concat('tenant ', quote_literal(submit.tenant), ' is not a name: use 1 to 100 of the characters A-Z a-z 0-9 _ -');
+  elsif length(submit.key) not between 1 and 200 then
+    raise exception using errcode = 'invalid_parameter_value',
+      message = concat('key has ', length(submit.key), ' characters: give 1 to 200, or leave it out');
+  end if;
+
+  -- The latest announcement of the handler, and all apps that have lately announced it.
+  select (array_agg(h.queue order by h.seen_at desc, h.app))[1],
+    array_agg(h.app || '.' || h.name order by h.app) filter (where h.seen_at > h.latest - interval '30 min')
+  into target, apps
+  from (select *, max(seen_at) over () as latest from rota.handler
+    where name = short_name and (app_name is null or app = app_name)) h;
+  if target is null then
+    raise exception using errcode = 'undefined_object',
+      message = concat('handler ', quote_nullable(submit.handler), ' is unknown: check the name, or start a worker that has it');
+  elsif cardinality(apps) > 1 then
+    raise exception using errcode = 'ambiguous_function', message = concat('handler ', quote_literal(submit.handler),
+      ' is in more than one app: give its full name, ', array_to_string(apps, ' or '));
+  elsif submit.queue is not null then
+    target := submit.queue;
+    if not exists (select from rota.queue q where q.name = target) then
+      raise exception using errcode = 'undefined_object', message = concat('queue ', quote_literal(target),
+        ' is unknown: check the name, start a worker that serves it, or leave it out to use the queue of the handler');
+    end if;
+  end if;
+
+  if submit.key is not null then
+    body := case when submit.at is not null
+        then concat('{"at":"', to_char(submit.at at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"'), '"}')
+      when delay is not null then concat('{"after":', delay, case when delay = trunc(delay) then '.0' end, '}')
+      else '{}' end;
+    body := concat('[[', to_json(short_name), ',', to_json(target), ',', coalesce(to_json(submit.tenant)::text, 'null'), ',', body, '],',
+      rota.canonical_json(submit.args), ']');
+    hash := encode(sha256(convert_to(body, 'UTF8')), 'hex');
+    loop
+      insert into rota.key as k (scope, key, job_id, request, until)
+      values ('', submit.key, job, hash, clock_timestamp() + interval '604800 s')
+      on conflict (scope, key) do update
+        set job_id = excluded.job_id, request = excluded.request, until = excluded.until
+        where k.until < clock_timestamp();
+      exit when found;
+      select k.job_id, k.request into known from rota.key k where k.scope = '' and k.key = submit.key;
+      if known.request = hash then
+        return known.job_id;
+      elsif found then
+        raise exception using errcode = 'unique_violation', message = concat('key ', quote_literal(submit.key), ' belongs to job ',
+          known.job_id, ', which has another request: use another key, or send the same handler, args, queue, tenant and time');
+      end if;
+    end loop;
+  end if;
+
+  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at)
+  values (job, get_byte(uuid_send(job), 15) & 63, target, greatest(due, moment), due, short_name, submit.tenant, submit.args, moment);
+  -- A claim may have passed this time before the caller commits. The schedulers then read again from there.
+  perform pg_notify('rota_wake', floor(extract(epoch from greatest(due, moment)))::bigint::text);
+  return job;
+end $$;
+
+
+-- FIRST ROWS
+
+insert into rota.store default values;
+insert into rota.migration values ('0101');
+insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
+insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant
