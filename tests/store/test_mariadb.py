@@ -3,7 +3,7 @@
 import os
 import secrets
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 import sqlalchemy as sa
@@ -20,6 +20,7 @@ from tests.store.sql import (  # noqa: F401
     test_a_job_costs_the_same_in_a_large_store,
     test_the_printed_schema_is_a_working_store,
 )
+from tests.store.sql_migrations import *  # noqa: F403
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("mariadb")]
 
@@ -30,17 +31,29 @@ def url(tmp_path_factory):
         yield sa.make_url(os.environ.get("ROTA_TEST_MYSQL") or start().url)
 
 
-@pytest.fixture(scope="module")
-def bed(url):
-    """The tests share one database, which is emptied before each, because creating tables takes half a second."""
+@contextmanager
+def database(url):
+    """A new database. Its default character set is that of many servers, which lacks characters and ignores their case."""
     name = f"rota_{secrets.token_hex(4)}"
     engine = sa.create_engine(url.set(drivername=f"{url.drivername}+pymysql"), poolclass=sa.NullPool)
     with engine.begin() as connection:
-        connection.execute(sa.text(f"create database {name}"))
-    with closing(SqlTestbed(url.set(database=name).render_as_string(hide_password=False))) as bed:
-        yield bed
+        connection.execute(sa.text(f"create database {name} character set latin1"))
+    yield url.set(database=name).render_as_string(hide_password=False)
     with engine.begin() as connection:
         connection.execute(sa.text(f"drop database {name}"))
+
+
+@pytest.fixture(scope="module")
+def bed(url):
+    """The tests share one database, which is emptied before each, because creating tables takes half a second."""
+    with database(url) as shared, closing(SqlTestbed(shared)) as bed:
+        yield bed
+
+
+@pytest.fixture
+def new_url(url):
+    with ExitStack() as stack:
+        yield lambda: stack.enter_context(database(url))
 
 
 @pytest.fixture
@@ -54,6 +67,7 @@ def effort(house):
 def test_the_tables_hold_all_characters_and_tell_their_case_apart(house, inherited):
     if inherited:
         house.run(execute(sa.text("alter table rota_job convert to character set latin1")))
+        house.run(execute(sa.text("drop table rota_migration")))
         house.store.migrate()
     (ref,) = house.submit(house.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
     assert house.future(ref.id)["args"] == {"city": "Łódź 🚀"}

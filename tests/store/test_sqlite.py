@@ -1,6 +1,9 @@
 """Runs the conformance suite on the SQL store with SQLite."""
 
+import secrets
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -8,6 +11,8 @@ from rota.sched.store.conformance import *  # noqa: F403
 from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
+from rota.sched.store.sql import migrate
+from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.views import Filter
 
 from tests.store.sql import (  # noqa: F401
@@ -15,6 +20,8 @@ from tests.store.sql import (  # noqa: F401
     test_a_job_costs_the_same_in_a_large_store,
     test_the_printed_schema_is_a_working_store,
 )
+from tests.store.sql_migrations import *  # noqa: F403
+from tests.store.sql_migrations import Released, rows
 
 pytest.mark.slow(test_every_tick_ends_exactly_once)
 
@@ -24,6 +31,11 @@ def bed(tmp_path_factory):
     """The tests share one store, which is emptied before each, because SQLAlchemy compiles all statements for each store."""
     with closing(SqlTestbed(f"sqlite:///{tmp_path_factory.mktemp('sqlite')}/jobs.db")) as bed:
         yield bed
+
+
+@pytest.fixture
+def new_url(tmp_path):
+    return lambda: f"sqlite:///{tmp_path}/{secrets.token_hex(4)}.db"
 
 
 @pytest.fixture
@@ -58,3 +70,21 @@ def test_a_reader_does_not_take_the_lock_of_the_writers(house, connection):
         assert link.run(house.store.show(ref.id)).id == ref.id
         assert len(link.run(house.store.find("job", Filter())).rows) == 1
         assert link.run(house.store.status()).now
+
+
+def test_a_new_store_does_not_import_alembic(new_url):
+    """Each sandbox creates one."""
+    program = f"""
+import sys
+from rota.sched.store.sql.store import SqlStore
+print(SqlStore({new_url()!r}).migrate(), "alembic" in sys.modules)
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "2 False\n"
+
+
+def test_a_database_that_alembic_does_not_know_is_migrated(new_url):
+    store = Released(new_url())
+    store.migrate()
+    store._engine.dialect.name = "unheard_of"
+    SqlStore.migrate(store)
+    assert rows(store)["rota_migration"] == [(migrate.LATEST,)]

@@ -26,6 +26,7 @@ def bed(tmp_path):
 def test_an_older_store_gets_the_new_tables(bed):
     with closing(bed.store.link("test")) as link:
         link.run(execute(sa.text("drop table rota_expected")))
+        link.run(execute(sa.text("drop table rota_migration")))
         link.run(execute(sa.text("update rota_store set version = 1")))
         assert link.run(bed.store.checkup())[0].remedy == "run `rota migrate`"
         assert bed.store.migrate() == str(VERSION)

@@ -57,10 +57,10 @@ class SqlTestbed:
                 )
 
     def empty(self) -> None:
-        """Removes everything except the store's own row."""
+        """Removes everything except the store's own rows."""
         with self._engine.begin() as connection:
             for table in t.metadata.sorted_tables:
-                if table not in {t.store, t.number}:
+                if table not in {t.store, t.number, t.migration}:
                     connection.execute(sa.delete(table))
             connection.execute(sa.update(t.store).values(swept_at=None, scanned_at=None))
 

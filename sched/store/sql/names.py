@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections import defaultdict
 from datetime import datetime
@@ -121,10 +120,10 @@ class Names(Limits):
         known = yield from self._rights()
         new = [right for right in dict.fromkeys(allow) if right not in known]
         if new:
-            yield Query(sa.insert(t.access), [_right_row(right) for right in new])
+            yield Query(sa.insert(t.access), [t.right_row(right) for right in new])
         gone = [right for right in known if any(right.within(each) for each in revoke)]
         if gone:
-            yield Query(sa.delete(t.access).where(t.access.c.id.in_([_right_row(right)["id"] for right in gone])))
+            yield Query(sa.delete(t.access).where(t.access.c.id.in_([t.right_row(right)["id"] for right in gone])))
         return sorted([*new, *gone] if allow or revoke else known, key=str)
 
     @staticmethod
@@ -174,8 +173,3 @@ class Names(Limits):
         runs: Iterable[Any] = yield Query(sa.select(t.run).where(t.run.c.job_id == job_id))
         rights = yield from self._rights()
         return any(covered(rights, sender, row) for row in (*rows, *runs))
-
-
-def _right_row(right: Right) -> dict[str, str | None]:
-    names = ("username", "action", "handler", "queue", "tenant")
-    return {"id": hashlib.sha256(json.dumps(right).encode()).hexdigest()[:36], **dict(zip(names, right, strict=True))}

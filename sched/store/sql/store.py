@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import uuid
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -17,13 +16,13 @@ from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.borrowed import run_on, run_on_async
 from rota.sched.store.sql.link import READS, AsyncLink, Link, drive, is_outage, note_writers, translate, translated
+from rota.sched.store.sql.migrate import creation_sql, upgrade
 from rota.sched.store.sql.reading import Reading
 from rota.sched.store.sql.seal import seal
 from rota.sched.store.sql.waits import limit_connecting
 from rota.sched.store.transaction import Query, Steps, transaction
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
-from sqlalchemy.schema import CreateIndex, CreateTable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -43,9 +42,6 @@ LISTEN_SECONDS = 0.1
 """The interval at which a process looks for changes by other processes in SQLite."""
 
 _VERSION = sa.text("pragma data_version")
-_OTHER_COLLATION = sa.text(
-    "select table_name from information_schema.tables where table_schema = database() and table_collation <> :ours"
-).bindparams(ours=t.COLLATION)
 _ASKED = sa.select(t.run.c.job_id).where(t.run.c.state == "running", t.run.c.cancel_requested)
 
 
@@ -238,50 +234,14 @@ class SqlStore(Reading):
     # The schema.
 
     def migrate(self) -> str:
-        """Creates the schema, and returns its version. Idempotent."""
+        """Creates or upgrades the schema under a lock, and returns its version. Idempotent."""
         with translated():
-            for _ in range(3):  # another host may create the same tables right now
-                with suppress(exc.OperationalError, exc.ProgrammingError), self._engine.begin() as connection:
-                    t.metadata.create_all(connection)
-                    break
-            else:
-                t.metadata.create_all(self._engine)
-            with suppress(exc.IntegrityError), self._engine.begin() as connection:
-                if connection.execute(sa.select(t.store.c.id)).first() is None:
-                    for statement in _first_rows():
-                        connection.execute(statement)
-            with self._engine.begin() as connection:
-                older = t.store.c.version < t.VERSION  # so far, new versions have only added tables
-                connection.execute(sa.update(t.store).where(older).values(version=t.VERSION))
-            if self.dialect in {"mysql", "mariadb"}:
-                self._convert_tables()
+            upgrade(self._engine)
         return str(t.VERSION)
-
-    def _convert_tables(self) -> None:
-        """Converts tables that have the server's default character set, which may lack characters and ignore their case."""
-        with self._engine.begin() as connection:
-            for name in t.metadata.tables.keys() & set(connection.scalars(_OTHER_COLLATION)):
-                connection.exec_driver_sql(
-                    f"alter table {name} convert to character set {t.CHARSET} collate {t.COLLATION}"
-                )
 
     def migration_sql(self) -> str:
         """The statements that `migrate` would run on an empty store."""
-        things: list[Any] = [CreateTable(table) for table in t.metadata.sorted_tables]
-        things += [CreateIndex(index) for table in t.metadata.sorted_tables for index in table.indexes]
-        texts = (each.compile(self._engine, compile_kwargs={"literal_binds": True}) for each in things + _first_rows())
-        warning = (
-            "-- This script contains the id of one store. Run `rota migrate --sql` again for each other store.\n\n"
-        )
-        return warning + "".join(f"{str(text).strip()};\n\n" for text in texts)
-
-
-def _first_rows() -> list[sa.Insert]:
-    """The rows of a new store. The counter comes first, because its key stops a second host that migrates at the same time."""
-    return [
-        sa.insert(t.number).values(name="number", last=0),
-        sa.insert(t.store).values(id=str(uuid.uuid4()), version=t.VERSION),
-    ]
+        return creation_sql(self._engine)
 
 
 def _begin(connection: sa.Connection) -> None:

@@ -2,19 +2,25 @@
 
 Times are RFC 3339 text in UTC with microseconds. So they compare like times in every database, and people can read them. JSON
 values are text, too. `run` holds live, dead and ended runs, so a tick is in exactly one row from its claim on.
+
+A change here needs a migration, too (docs/contributing/compatibility.md).
 """
 
 from __future__ import annotations
 
 import hashlib
-from typing import Any
+import json
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.model.run import Run
 from sqlalchemy.dialects.mysql import LONGTEXT
 
+if TYPE_CHECKING:
+    from rota.sched.model.access import Right
+
 VERSION = 2
-"""The version of the schema."""
+"""The version of the schema. Members refuse any other, so only a migration that they cannot work without changes it."""
 
 metadata = sa.MetaData()
 
@@ -30,6 +36,7 @@ _TYPES = {
     **dict.fromkeys(("job_id", "id"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
     "state": sa.String(20),
+    "version_num": sa.String(32),
     "limits": sa.String(640),
     **dict.fromkeys(("handler", "username"), sa.String(255)),
     **dict.fromkeys(
@@ -51,6 +58,12 @@ _TYPES = {
 def key_id(key: str, scope: str = "") -> str:
     """A hash of an idempotency key and its scope. Their text would be too long for an index."""
     return hashlib.sha256(f"{scope}\0{key}".encode()).hexdigest()[:36]
+
+
+def right_row(right: Right) -> dict[str, str | None]:
+    """The row of a right in `access`. Its id is a hash, so that a right exists only once."""
+    names = ("username", "action", "handler", "queue", "tenant")
+    return {"id": hashlib.sha256(json.dumps(right).encode()).hexdigest()[:36], **dict(zip(names, right, strict=True))}
 
 
 def _column(name: str, **options: object) -> sa.Column[object]:
@@ -123,6 +136,8 @@ member = sa.Table(
 )
 store = _table("store", "id", "version", "swept_at scanned_at kept_at keep_s")
 """One row: the store's permanent id, the version of its schema, and the times of its duties."""
+migration = _table("migration", "version_num", "")
+"""One row: the latest migration that has run. Members do not read it, and they work without this table."""
 
 number = _table("number", "name", "last")
 """The last dispatch number or fence. It has a table of its own, because all claims and begins wait for its row."""

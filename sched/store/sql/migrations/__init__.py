@@ -1,0 +1,1 @@
+"""The migrations of the SQL store, which `sched/store/sql/migrate.py` runs with Alembic."""

@@ -1,0 +1,165 @@
+"""Tests of the SQL store's migrations that SQLite and MariaDB share. Each provides `new_url`, which makes an empty database."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+import sqlalchemy as sa
+from rota.sched.base.errors import Refused
+from rota.sched.model.access import Right
+from rota.sched.model.attempts import End
+from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.job import JobRef
+from rota.sched.model.limits import Limit
+from rota.sched.model.names import HandlerRow
+from rota.sched.store.conformance.sql import SqlTestbed
+from rota.sched.store.conformance.testbed import House
+from rota.sched.store.sql import migrate
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.store import SqlStore
+from rota.sched.timing.schedule import Once, every
+
+__all__ = [
+    "test_a_filled_store_of_the_previous_release_stays_whole",
+    "test_a_new_store_equals_one_that_has_had_all_migrations",
+    "test_a_store_of_the_first_version_gets_its_missing_table",
+    "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
+    "test_many_hosts_can_migrate_at_once",
+    "test_only_a_store_without_rights_gets_the_default_one",
+    "test_the_schema_of_a_later_release_stays_as_it_is",
+]
+
+DEFAULT = Right("*", "submit", tenant="")
+
+
+class Released(SqlStore):
+    """Creates its tables as 89a4c09 did."""
+
+    def migrate(self):
+        name = "sqlite" if self.dialect == "sqlite" else "mariadb"
+        script = (Path(__file__).with_name("released") / f"{name}.sql").read_text()
+        execute(self, *script.split("\n\n", 1)[1].split(";")[:-1])
+        return "2"
+
+
+def execute(store, *statements):
+    with store._engine.begin() as connection:
+        for statement in statements:
+            connection.exec_driver_sql(statement)
+
+
+@contextmanager
+def opened(url, kind=SqlStore):
+    with closing(SqlTestbed(url, kind)) as bed, closing(House(bed)) as house:
+        yield house
+
+
+def rows(store, *without):
+    with store._engine.begin() as connection:
+        tables = set(t.metadata.sorted_tables) - {*without}
+        return {table.name: sorted(connection.execute(sa.select(table)), key=repr) for table in tables}
+
+
+def schema(store):
+    """The definitions of all tables and indexes, in any order."""
+    with store._engine.begin() as connection:
+        if store.dialect == "sqlite":
+            return set(connection.exec_driver_sql("select name, sql from sqlite_master"))
+        names = connection.exec_driver_sql("show tables").scalars().all()
+        texts = {name: connection.exec_driver_sql(f"show create table {name}").one()[1] for name in names}
+        return {(name, line.rstrip(",")) for name, text in texts.items() for line in text.splitlines()}
+
+
+def test_a_new_store_equals_one_that_has_had_all_migrations(new_url):
+    with closing(SqlStore(new_url())) as new, closing(SqlStore(new_url())) as migrated:
+        new.migrate()
+        with migrated._engine.begin() as connection:
+            migrate.run_migrations(connection)
+        assert schema(new) == schema(migrated)
+        assert rows(new, t.store) == rows(migrated, t.store)
+        assert [row[1:] for row in rows(new)["rota_store"]] == [row[1:] for row in rows(migrated)["rota_store"]]
+
+
+def test_a_filled_store_of_the_previous_release_stays_whole(new_url):
+    """The store is filled before its migration, which shows that members do not need one."""
+    url = new_url()
+    with opened(url, Released) as house:
+        store, scheduler, worker = house.store, house.join(), house.join("worker")
+        limit = Limit("one", running=1)
+        options = {"limit": {"name": limit.name, **limit.rules()}}
+        house.run(store.announce([HandlerRow("slow", "app", "mail", {}, options)], ["mail"]))
+        ended, dead, running = (house.started()[-1] for _ in range(3))
+        ends = [End(ended.key, ended.fence, "succeeded"), End(dead.key, dead.fence, "dead", "Grüße")]
+        assert not house.run(store.settle(ends))
+        later = house.job(when=Once(after=3600), key="invoice 7", args='{"city":"Köln"}')
+        schedule = house.job(when=every("1d"), name="daily")
+        house.submit(later, schedule, house.job(handler="slow"), house.job(handler="slow"))
+        (admitted,) = house.begin(worker, *house.claim(scheduler))
+        assert house.run(store.checkup())[0].state == "ok"
+        before = rows(store, t.access, t.migration)
+        assert {row.state for row in before["rota_run"]} == {"succeeded", "dead", "running", "held"}
+        assert all(before[f"rota_{name}"] for name in ("job", "key", "limit", "handler", "event", "member"))
+
+        with closing(SqlStore(url)) as other:
+            assert other.migrate() == "2"  # members of the previous release refuse any other version
+
+        assert rows(store, t.access, t.migration) == before
+        assert rows(store)["rota_migration"] == [(migrate.LATEST,)]
+        assert house.future(later.id)["args"] == {"city": "Köln"}
+        assert house.future("daily")["id"] == schedule.id
+        assert house.outcomes(ended.key.job_id) == ["succeeded"]
+        assert house.submit(house.job(key="invoice 7")) == [JobRef(later.id, duplicate=True)]
+        assert house.claim(scheduler) == []  # the limit is full
+        assert not house.run(store.settle([End(run.key, run.fence, "succeeded") for run in (running, admitted)]))
+        assert house.run(store.redrive(DeadFilter(keys=[dead.key]), Redrive("ann@here"))).runs == [dead.key]
+        assert len(house.claim(scheduler)) == 2  # the held run and the dead one
+        (ref,) = house.submit(house.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
+        assert house.future(ref.id)["args"] == {"city": "Łódź 🚀"}
+        assert house.find("job", tenant="ACME") == []
+
+
+def test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked(new_url):
+    with opened(new_url()) as house:
+        house.submit()  # creates the queue
+        plain, of_tenant = house.submit(house.job(submitter="shop"), house.job(submitter="shop", tenant="acme"))
+        assert isinstance(plain, JobRef)
+        assert isinstance(of_tenant, Refused)
+        assert house.run(house.store.access(revoke=[DEFAULT])) == [DEFAULT]
+        house.store.migrate()
+        assert house.run(house.store.access()) == []
+
+
+@pytest.mark.parametrize("own", [[], [Right("ops", "redrive")]])
+def test_only_a_store_without_rights_gets_the_default_one(new_url, own):
+    with opened(new_url(), Released) as house:
+        house.run(house.store.access(allow=own))
+        SqlStore.migrate(house.store)
+        assert house.run(house.store.access()) == (own or [DEFAULT])
+
+
+def test_a_store_of_the_first_version_gets_its_missing_table(new_url):
+    with opened(new_url(), Released) as house:
+        execute(house.store, "drop table rota_expected", "update rota_store set version = 1")
+        SqlStore.migrate(house.store)
+        assert house.run(house.store.checkup())[0].state == "ok"
+        assert rows(house.store)["rota_expected"] == []
+
+
+def test_the_schema_of_a_later_release_stays_as_it_is(new_url):
+    with opened(new_url()) as house:
+        execute(house.store, "update rota_migration set version_num = '0999'")
+        house.store.migrate()
+        assert rows(house.store)["rota_migration"] == [("0999",)]
+
+
+@pytest.mark.parametrize("released", [False, True])
+def test_many_hosts_can_migrate_at_once(new_url, released):
+    url = new_url()
+    if released:
+        Released(url).migrate()
+    stores = [SqlStore(url) for _ in range(4)]
+    with ThreadPoolExecutor(len(stores)) as threads:
+        assert set(threads.map(SqlStore.migrate, stores)) == {"2"}
+    found = rows(stores[0])
+    assert [len(found[f"rota_{name}"]) for name in ("store", "number", "access", "migration")] == [1, 1, 1, 1]
