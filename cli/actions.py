@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.arguments import check_filled
 from rota.sched.base.errors import UsageError
+from rota.sched.model.selection import RUN_FILTERS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -46,7 +47,7 @@ class Action(NamedTuple):
     scope: Sequence[str] = ()
 
 
-_DEAD = ("queue", "handler", "cause", "tenant", "error", "since", "until", "limit")
+_DEAD = (*RUN_FILTERS, "limit")
 ACTIONS: dict[str, Action] = {
     "pause": Action(
         "pause", "Pause", "Nothing new starts until you resume it. Runs that have started continue.", scope=["queue"]
@@ -100,14 +101,14 @@ ACTIONS: dict[str, Action] = {
 }
 
 
-def runs_of(cause: Row, tenant: str | None = None, error: str | None = None) -> dict[str, str]:
+def runs_of(cause: Row, filters: Mapping[str, str] | None = None) -> dict[str, str]:
     """The options that select exactly the dead runs that a row of causes counts, under the filters of its screen.
 
     The first and the last death of the row leave out runs that die later, and those that the screen has not searched.
     """
-    options = {name: cause[name] for name in ("queue", "handler", "cause")} | {"tenant": tenant, "error": error}
+    options = {**(filters or {}), **{name: cause[name] for name in ("queue", "handler", "cause")}}
     options |= {"since": cause["first_at"], "until": cause["last_at"], "limit": str(cause["runs"])}
-    return {name: value for name, value in options.items() if value is not None}
+    return options
 
 
 def command(action: Action, form: Mapping[str, str]) -> list[str]:

@@ -23,6 +23,7 @@ from rota.sched.base.arguments import MOST, check_filled, check_storable, quoted
 from rota.sched.base.durations import instant, seconds
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.member.settings import Settings
+from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, About, split_pairs
 from typer.core import TyperGroup
 
 if TYPE_CHECKING:
@@ -208,27 +209,26 @@ BROKER = {
     "broker": text("The broker. Default: ROTA_BROKER.", "URL"),
     "namespace": text("The namespace in the broker's vhost. Default: ROTA_NAMESPACE.", "NAME"),
 }
-FILTER = {
-    "queue": text("Only this queue.", "QUEUE"),
-    "handler": text("Only this handler. Write APP.HANDLER if several apps have it.", "HANDLER"),
-    "tenant": text("Only this tenant.", "TENANT"),
-    **STORE,
-}
-LIST = {
-    **FILTER,
-    "since": text(
-        "Only from this time on: RFC 3339, or an age such as 2h.", "T", callback=lambda value: moment(value, "--since")
-    ),
-    "limit": count("The most entries to list. Default: 50."),
-}
-PERIOD = {
-    **LIST,
-    "until": text(
-        "Only up to this time: RFC 3339, or an age such as 2h.", "T", callback=lambda value: moment(value, "--until")
-    ),
-    "error": text("Only runs with this text in their errors.", "TEXT"),
-}
-DEATHS = {**PERIOD, "cause": text("Only runs with this cause, as `rota dead --causes` prints it.", "CAUSE")}
+
+
+def _filter_option(name: str, about: About) -> Any:
+    """The option for a filter."""
+    if about.form == "pairs":
+        return Annotated[list[str] | None, typer.Option(metavar=about.metavar, help=about.help)]
+    if about.form == "time":
+        return text(about.help, about.metavar, callback=lambda value: moment(value, f"--{name}"))
+    return text(about.help, about.metavar)
+
+
+def keywords(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the options of a command as the keyword arguments of a client."""
+    pairs = [name for name, about in RUN_FILTERS.items() if about.form == "pairs" and name in options]
+    return {**options, **{name: split_pairs(options[name] or (), f"--{name}") or None for name in pairs}}
+
+
+OF_RUNS = {**{name: _filter_option(name, about) for name, about in RUN_FILTERS.items()}, **STORE}
+OF_JOBS = {name: OF_RUNS[name] for name in (*JOB_FILTERS, *STORE)}
+DRY_RUN = {"dry_run": flag("--dry-run", "Change nothing, and print what would be done.")}
 REASON = {"reason": Annotated[text("The reason, for the job's record.", "TEXT"), MAY_BE_EMPTY]}
 
 

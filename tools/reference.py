@@ -27,6 +27,7 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.dead import DeadResult
 from rota.sched.model.edits import Cancelled, Edited, Held, Triggered
 from rota.sched.model.request import KeywordOptions, Options
+from rota.sched.model.selection import JobKeywords, RunKeywords
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.views import JobView
 from rota.sched.timing.schedule import Schedule
@@ -171,7 +172,19 @@ ERRORS = tuple(
     for thing in map(rota.__getattr__, vars(rota)["__all__"])
     if isinstance(thing, type) and issubclass(thing, rota.RotaError)
 )
-VALUES = (Schedule, rota.JobRef, Edited, Held, Triggered, Cancelled, DeadResult, JobView)
+VALUES = (
+    Schedule,
+    rota.JobRef,
+    Edited,
+    Held,
+    Triggered,
+    Cancelled,
+    DeadResult,
+    JobView,
+    rota.JobRow,
+    rota.RunRow,
+    rota.StatusView,
+)
 """Classes that users read and do not create."""
 SECTIONS: dict[str, tuple[Any, ...]] = {
     "Define handlers": (rota.App, Handler, rota.Retry, rota.Context, rota.current_run, rota.RunFilter),
@@ -183,7 +196,10 @@ SECTIONS: dict[str, tuple[Any, ...]] = {
 }
 BARE = (Handler, rota.Context, rota.Client, rota.AsyncClient)
 """Classes whose constructor users do not call."""
-OPTIONS = {each.__name__: each for each in (HandlerOptions, KeywordOptions, Options, ScheduleOptions, Which)}
+OPTIONS = {
+    each.__name__: each
+    for each in (HandlerOptions, KeywordOptions, Options, ScheduleOptions, Which, JobKeywords, RunKeywords)
+}
 """Keyword arguments that several functions share."""
 INTERNAL = {"run", "invoke", "options", "delay", "filter", "over", "numbers", "to_json", "from_json"}
 """Methods that users do not need."""
@@ -209,12 +225,14 @@ def source(thing: Any) -> Any:
 def code(node: Any) -> str:
     """An expression as it stands in the source, without the wrappers that only type checkers need."""
     text = ast.unparse(node).replace("'", '"').replace("PATIENCE", str(PATIENCE)) if node else ""
+    text = text.replace("Listing[", "Iterator[")
     return re.sub(r"(?:Plan|Unpack)\[(.+)\]", r"\1", text.replace("_NOT_GIVEN", "None"))
 
 
 def fields(node: Any) -> list[Field]:
-    """The fields of a class, each with the string below it."""
-    return [
+    """The fields of a class, each with the string below it. Those that it inherits from shared options come first."""
+    bases = [OPTIONS[code(base)] for base in node.bases if code(base) in OPTIONS]
+    return [field for base in bases for field in fields(source(base))] + [
         Field(code(each.target), code(each.annotation), code(each.value), doc(ast.Module([below], [])))
         for each, below in zip(node.body, [*node.body[1:], ast.Pass()], strict=True)
         if isinstance(each, ast.AnnAssign)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import REASON, STORE, command, flag, several, text
+from rota.cli.common import DRY_RUN, OF_RUNS, REASON, STORE, command, count, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
@@ -47,32 +47,68 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
 @command(
     "rota cancel nightly-refresh",
     "rota cancel 0199c1d2-7b31-7c0e --running --reason 'wrong customer'",
-    options={**REASON, **STORE, "running": flag("--running", "Also stop runs that are running.")},
+    "rota cancel --handler send_invoice --arg customer_id=7 --dry-run",
+    options={
+        "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
+        **REASON,
+        "running": flag("--running", "Also stop runs that are running."),
+        **{name: option for name, option in OF_RUNS.items() if name != "cause"},
+        "state": text(
+            "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying or held.", "STATE"
+        ),
+        "everything": flag("--all", "Select all jobs and live runs, instead of ids or filters."),
+        "limit": count("The most jobs and runs to cancel. Default: all that match."),
+        **DRY_RUN,
+    },
 )
-def cancel(
-    ids: Annotated[
-        list[str],
-        typer.Argument(metavar="ID", help="Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
-    ],
-    store: str | None,
-    reason: str | None,
-    *,
-    running: bool,
-) -> None:
+def cancel(ids: list[str] | None, store: str | None, **which: Any) -> None:
     """Cancel jobs or single runs.
 
-    Runs that have not started end at once. Running runs continue unless you give --running.
+    Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that have not started end at once.
+    Running runs continue unless you give --running.
     """
+    which = common.keywords(which)
     with common.client(store) as client:
+        if not ids:
+            _cancel_matches(client, which)
+            return
 
         def one(target: str) -> tuple[dict[str, Any], str]:
-            done = client.cancel(target, running=running, reason=reason)
+            done = client.cancel(target, **which)
             if done.nothing:
                 left = "it is running: give --running" if done.running else "it has already ended: see `rota show`"
                 raise Refused(f"{target}: nothing to cancel, {left}")
-            return asdict(done), ", ".join(_cancelled(done))
+            if which["dry_run"]:
+                return {
+                    **done.to_json(),
+                    "dry_run": True,
+                }, f"{', '.join(_cancelled(done))} (dry run: nothing has changed)"
+            return done.to_json(), ", ".join(_cancelled(done))
 
         _each(ids, one)
+
+
+def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
+    """Cancels what the filters select. Scripts get a line for each job or run, and people get only the counts."""
+    verb = "would be cancelled" if which["dry_run"] else "cancelled"
+
+    def batch(done: Cancelled) -> None:
+        for target in done.targets:
+            output.report({"id": target, "done": verb})
+
+    try:
+        done = client.cancel(progress=batch, **which)
+    except KeyboardInterrupt:
+        output.complain("interrupted: the same command continues with the rest")
+        raise
+    runs = sum("@" in target for target in done.targets)
+    lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]
+    if done.running > done.asked and not which["running"]:
+        lines.append(f"{done.running - done.asked} still running (--running stops them)")
+    if done.more:
+        lines.append("more of them match: repeat the command, or give a higher --limit")
+    counts = {"cancelled": len(done.targets), "more": done.more, "dry_run": which["dry_run"]}
+    output.report({**done.to_json(), **counts}, *lines)
 
 
 def _cancelled(done: Cancelled) -> Iterator[str]:
@@ -129,18 +165,16 @@ def _jobs_of(client: Client, handler: str, verb: str) -> Iterator[str]:
     Raises Refused if several apps have the handler, and NotFound if it has no jobs and no worker has ever announced it.
     """
     from rota.sched.model.names import find_handler  # noqa: PLC0415
-    from rota.sched.store.views import Filter  # noqa: PLC0415
 
-    seen: set[str] = set()
-    which = Filter(handler=handler, state="scheduled" if verb == "pause" else "paused", limit=500)
     try:
         find_handler(handler, client.run(client.store.handlers()))
     except NotFound:
-        if not client.run(client.store.find("job", Filter(handler=handler, limit=1))).rows:
+        if not list(client.jobs(handler=handler, limit=1)):
             raise
-    while new := [row["id"] for row in client.run(client.store.find("job", which)).rows if row["id"] not in seen]:
-        seen.update(new)
-        yield from new
+    seen = False
+    for row in client.jobs(handler=handler, state="scheduled" if verb == "pause" else "paused"):
+        seen = True
+        yield row["id"]
     if not seen:
         output.say(f"handler {handler} has no job to {verb}")
 

@@ -59,7 +59,7 @@ def _day(client: Client, text: str) -> str:
             return str(date.fromisoformat(text))
     except ValueError:
         raise UsageError(f"--day is {text!r}: give a day (UTC) such as 2026-11-30, or yesterday") from None
-    today = client.run(client.store.status()).now[:10]
+    today = client.status().now[:10]
     return str(date.fromisoformat(today) - timedelta(days=back))
 
 

@@ -8,15 +8,18 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from rota.cli import common
 from rota.cli.commands.submit import DEFINITION, given
-from rota.cli.common import BROKER, DEATHS, FILTER, LIST, PERIOD, STORE, command, flag, text
+from rota.cli.common import BROKER, OF_JOBS, OF_RUNS, STORE, command, flag, text
 from rota.cli.render import output, rows
 from rota.sched.base import deprecation
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
+from rota.sched.model.selection import checked
 from rota.sched.model.states import OUTCOMES, STATES
-from rota.sched.store.views import Filter
+from rota.sched.store.views import JOB_STATES, Filter
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
     from rota.sched.store.views import RowKind
 
 Target = Annotated[
@@ -26,27 +29,24 @@ Target = Annotated[
     ),
 ]
 
-ARGS = {
-    "arg": Annotated[
-        list[str] | None,
-        typer.Option("--arg", metavar="NAME=VALUE", help="Only with this argument. Can be repeated."),
-    ]
-}
+SHOWN = 50
+LIMIT = {"limit": common.count(f"The most entries to list. Default: {SHOWN}.")}
 
 
 @command(
     "rota jobs --queue mail",
     "rota jobs --arg customer_id=7",
     "rota jobs --state paused --json",
-    options={**LIST, **ARGS, "state": text("Only jobs in this state: scheduled or paused.", "STATE")},
+    options={**OF_JOBS, **LIMIT, "state": text("Only jobs in this state: scheduled or paused.", "STATE")},
 )
-def jobs(**which: Any) -> None:
+def jobs(store: str | None, limit: int | None, **which: Any) -> None:
     """List scheduled jobs.
 
     The next job to run comes first. Jobs that have started or ended are not listed: see `rota runs`.
     """
-    _check_state(which["state"], ("scheduled", "paused"))
-    _list("job", **which)
+    _check_state(which["state"], JOB_STATES)
+    with common.client(store) as client:
+        _print("job", client.jobs(limit=limit or SHOWN, **common.keywords(which)))
 
 
 @command(
@@ -54,37 +54,44 @@ def jobs(**which: Any) -> None:
     "rota runs --job nightly-refresh --history",
     "rota runs --history --arg customer_id=7 --since 2h",
     options={
-        **PERIOD,
-        **ARGS,
+        **OF_RUNS,
+        **LIMIT,
         "state": text("Only runs in this state: waiting, running, retrying or held, or an outcome.", "STATE"),
-        "job": text("Only runs of this job.", "ID"),
         "history": flag("--history", "List ended runs instead of live ones."),
     },
 )
-def runs(*, history: bool, **which: Any) -> None:
+def runs(store: str | None, limit: int | None, *, history: bool, **which: Any) -> None:
     """List live runs, or ended ones with --history.
 
-    An outcome as --state, such as `succeeded`, also lists ended runs.
+    An outcome as --state, such as `succeeded` or `dead`, also lists ended runs.
     """
     if which["state"] == "buffered":
         deprecation.warn("--state buffered", "use --state held")
         which["state"] = "held"
     _check_state(which["state"], STATES + OUTCOMES)
-    _list("history" if history or which["state"] in OUTCOMES else "run", **which)
+    with common.client(store) as client:
+        found = list(client.runs(history=history, limit=limit or SHOWN, **common.keywords(which)))
+    state = found[0]["state"] if found else None
+    _print("dead" if state == "dead" else "history" if state in OUTCOMES else "run", found)
 
 
 @command(
     "rota dead --handler send_invoice",
     "rota dead --error timeout --since 2h --json",
     "rota dead --causes",
-    options={**DEATHS, **ARGS, "causes": flag("--causes", "Group the latest deaths by their cause.")},
+    options={**OF_RUNS, **LIMIT, "causes": flag("--causes", "Group the latest deaths by their cause.")},
 )
-def dead(*, causes: bool, **which: Any) -> None:
+def dead(store: str | None, limit: int | None, *, causes: bool, **which: Any) -> None:
     """List dead runs, which have failed for good.
 
     They stay in this list until you redrive or discard them.
     """
-    _list("cause" if causes else "dead", **which)
+    which = common.keywords(which)
+    with common.client(store) as client:
+        if causes:
+            _print("cause", client.run(client.store.find("cause", Filter(**checked(which), limit=limit or SHOWN))).rows)
+        else:
+            _print("dead", client.dead(limit=limit or SHOWN, **which))
 
 
 @command("rota show 0199c1d2-7b31-7c0e", "rota show nightly-refresh --json", options=STORE)
@@ -102,7 +109,7 @@ def show(
         view = client.get(id)
         handlers = client.run(client.store.handlers([run["handler"] for run in view.runs]))
         unfinished = replace(view, history=[])
-        reasons = explain(unfinished, client.run(client.store.status()), view.id) if view.job or view.runs else ()
+        reasons = explain(unfinished, client.status(), view.id) if view.job or view.runs else ()
     output.report(view.to_json(), *rows.job_lines(view, handlers, reasons))
 
 
@@ -128,7 +135,7 @@ def status(store: str | None) -> None:
     from rota.cli.render.status import picture  # noqa: PLC0415
 
     with common.client(store) as client:
-        view = client.run(client.store.status())
+        view = client.status()
     if output.scripted.get():
         output.emit(view.to_json())
     else:
@@ -228,7 +235,7 @@ def preview(
 @command(
     "rota load",
     "rota load --queue mail --jitter 10m --json",
-    options={**FILTER, "limit": common.count("The most schedules to read, the next due first. Default: all.")},
+    options={**OF_JOBS, "limit": common.count("The most schedules to read, the next due first. Default: all.")},
 )
 def load(
     store: str | None,
@@ -246,7 +253,9 @@ def load(
 
     spread = seconds(jitter, "--jitter")
     with common.client(store) as client:
-        found = client.run(client.store.find("schedule", Filter(**which, limit=limit and limit + 1)))
+        found = client.run(
+            client.store.find("schedule", Filter(**checked(common.keywords(which)), limit=limit and limit + 1))
+        )
     show_load(found.rows[:limit], spread, cut=limit is not None and len(found.rows) > limit)
 
 
@@ -271,10 +280,10 @@ def export(store: str | None, day: str | None, out: str | None, *, days: bool, f
 
     if days == (day is not None):
         raise UsageError("give --day, or --list to see the available days")
-    if day is None:
-        _list("day", store)
-    else:
-        with common.client(store) as client:
+    with common.client(store) as client:
+        if day is None:
+            output.listing(client.run(client.store.find("day", Filter())).rows, rows.COLUMNS["day"], "no runs")
+        else:
             export_day(client, day, out, force=force)
 
 
@@ -298,20 +307,9 @@ def schema(name: Annotated[str | None, typer.Argument(metavar="NAME", help="Prin
         output.report(schemas.schema(each), dumps(schemas.schema(each), indent=2))
 
 
-def _arguments(pairs: list[str] | None) -> dict[str, str] | None:
-    """Parses the values of --arg. Raises UsageError if one has no name."""
-    for pair in pairs or []:
-        if not pair.partition("=")[0] or "=" not in pair:
-            raise UsageError(f"--arg is {pair!r}: write NAME=VALUE, for example customer_id=7")
-    return dict(pair.split("=", 1) for pair in pairs) if pairs else None
-
-
-def _list(kind: RowKind, store: str | None, **which: Any) -> None:
-    which["args"] = _arguments(which.pop("arg", None))
-    filters = Filter(**{name: value for name, value in which.items() if value is not None})
-    with common.client(store) as client:
-        found = client.run(client.store.find(kind, filters))
-    output.listing(found.rows, rows.COLUMNS[kind], "no jobs" if kind == "job" else "no runs")
+def _print(kind: RowKind, found: Iterable[Mapping[str, Any]]) -> None:
+    listed = [{name: value for name, value in row.items() if name != "state" or kind == "run"} for row in found]
+    output.listing(listed, rows.COLUMNS[kind], "no jobs" if kind == "job" else "no runs")
 
 
 def _check_state(state: str | None, allowed: tuple[str, ...]) -> None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import DEATHS, MAY_BE_EMPTY, command, count, flag, json_object, several, text
+from rota.cli.common import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, command, count, flag, json_object, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.model.dead import ELSEWHERE, SPARED
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 
 WHICH = {
     "runs": several("RUN", "Dead runs, as `rota dead` prints them: JOB@TIME. A job stands for all its dead runs."),
-    **DEATHS,
+    **OF_RUNS,
     "everything": flag("--all", "Select all dead runs, instead of runs or filters."),
     "limit": count("The most runs to process. Default: all that match."),
     "max_redrives": count("Skip runs with this many redrives or more.", least=0),
-    "dry_run": flag("--dry-run", "Change nothing, and print what would be done."),
+    **DRY_RUN,
 }
 
 
@@ -53,7 +53,7 @@ def redrive(
 
     Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
     """
-    per_second = _rate(rate)
+    per_second, which = _rate(rate), common.keywords(which)
     with common.client(store) as client, _Report("redriven", bool(runs), which["dry_run"]) as report:
         done = client.redrive(*(runs or []), args=args, per_second=per_second, progress=report.portion, **which)
         report.end(done, per_second)
@@ -69,7 +69,7 @@ def discard(runs: list[str] | None, store: str | None, **which: Any) -> None:
     Name the runs, or select them with filters. They move to history, with your name and the reason.
     """
     with common.client(store) as client, _Report("discarded", bool(runs), which["dry_run"]) as report:
-        report.end(client.discard(*(runs or []), progress=report.portion, **which))
+        report.end(client.discard(*(runs or []), progress=report.portion, **common.keywords(which)))
 
 
 def _rate(text: str | None) -> float | None:

@@ -102,7 +102,7 @@ def follow(store_url: str, interval: float) -> None:
     with Client.open(store_url) as client:
         while True:
             try:
-                output.emit(client.run(client.store.status()).to_json())
+                output.emit(client.status().to_json())
             except Unreachable as error:
                 output.emit({"error": str(error)})
             sys.stdout.flush()

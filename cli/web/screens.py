@@ -20,12 +20,13 @@ from rota.sched.base.errors import NotFound, RotaError, UsageError
 from rota.sched.client.client import AsyncClient
 from rota.sched.client.explain import explain
 from rota.sched.model.run import seconds_between
+from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, checked, split_pairs
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.status import DEGRADED
-from rota.sched.store.views import RECENT, Filter, JobView
+from rota.sched.store.views import JOB_STATES, RECENT, Filter, JobView
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from rota.sched.store.protocol import Store
     from rota.sched.store.status import StatusView
@@ -75,7 +76,7 @@ class Desk:
         async with self._reading:
             if self._status is None or time.monotonic() - self._status[0] > FRESH:
                 try:
-                    found = await self.run(self.store.status())
+                    found: StatusView | RotaError = await self.client.status()
                 except RotaError as error:
                     found = error
                 self._status = time.monotonic(), found
@@ -110,25 +111,27 @@ class Screen(NamedTuple):
 
 # Filters.
 
-FILTERS = ("queue", "handler", "tenant", "job", "arg", "since", "until")
-"""The fields of a filter, as the options of the command line name them."""
+
+def filled(query: Query, names: Iterable[str]) -> dict[str, str]:
+    """The filters of these names that have a value in a screen's address."""
+    return {name: value for name in names if (value := query.get(name, "").strip())}
 
 
-def which(query: Query, *also: str, **more: Any) -> Filter:
+def which(query: Query, names: Iterable[str] = tuple(JOB_FILTERS), **more: Any) -> Filter:
     """Returns the filter of a screen's address. Raises UsageError if a value is invalid.
 
-    also: the fields that only these rows have, such as `error`.
+    names: the filters that these rows have.
     """
-    given: dict[str, Any] = {name: value for name in (*FILTERS, *also) if (value := query.get(name, "").strip())}
-    pair = given.pop("arg", "")
-    if pair and "=" not in pair:
-        raise UsageError(f"argument {pair!r}: write NAME=VALUE, for example customer_id=7")
-    given |= {name: common.moment(given[name], name) for name in ("since", "until") if name in given}
-    args = dict([pair.split("=", 1)]) if pair else None
+    given: dict[str, Any] = filled(query, names)
+    for name, value in given.items():
+        if RUN_FILTERS[name].form == "time":
+            given[name] = common.moment(value, name)
+        elif RUN_FILTERS[name].form == "pairs":
+            given[name] = split_pairs([value], name)
     limit = query.get("limit", "50")
     if not limit.isdecimal() or len(limit) > 4 or not 0 < int(limit) <= 1000:
         raise UsageError(f"limit {limit!r}: give a number from 1 to 1000")
-    return Filter(**given, args=args, limit=int(limit), recent=True, **more)
+    return Filter(**checked(given), limit=int(limit), recent=True, **more)
 
 
 # Screens.
@@ -181,13 +184,14 @@ def _strip(runs: list[Row]) -> Any:
     return strip(marks, f"the latest runs: {counts}" if latest else "no run has ended yet")
 
 
+_NOT_DEAD = tuple(name for name in RUN_FILTERS if name != "cause")
 LISTS: dict[str, tuple[RowKind, tuple[str, ...], tuple[str, ...]]] = {
-    "live": ("run", STATES, ("error",)),
-    "ended": ("history", tuple(each for each in OUTCOMES if each != "dead"), ("error",)),
-    "dead": ("dead", (), ("error", "cause")),
-    "upcoming": ("job", ("scheduled", "paused"), ()),
+    "live": ("run", STATES, _NOT_DEAD),
+    "ended": ("history", tuple(each for each in OUTCOMES if each != "dead"), _NOT_DEAD),
+    "dead": ("dead", (), tuple(RUN_FILTERS)),
+    "upcoming": ("job", JOB_STATES, tuple(JOB_FILTERS)),
 }
-"""The lists of runs, each with its states and with the filters that only it has."""
+"""The lists of runs, each with its states and its filters."""
 
 
 async def runs(desk: Desk, query: Query) -> Context:
@@ -195,13 +199,13 @@ async def runs(desk: Desk, query: Query) -> Context:
     name = query.get("list", "live")
     if name not in LISTS:
         raise UsageError(f"list {name!r}: use one of {', '.join(LISTS)}")
-    kind, states, also = LISTS[name]
+    kind, states, names = LISTS[name]
     state = query.get("state") or None
     if state is not None and state not in states:
         raise UsageError(f"state {state!r}: use one of {', '.join(states)}")
-    page = await desk.run(desk.store.find(kind, which(query, *also, state=state)))
+    page = await desk.run(desk.store.find(kind, which(query, names, state=state)))
     covered = f"the runs that ended since {plain(page.since)}" if page.since else f"the latest {RECENT:,}"
-    return {"rows": page.rows, "list": name, "lists": list(LISTS), "states": states, "also": also, "covered": covered}
+    return {"rows": page.rows, "list": name, "lists": list(LISTS), "states": states, "names": names, "covered": covered}
 
 
 async def job(desk: Desk, query: Query) -> Context:
@@ -256,11 +260,8 @@ def _after(span: float) -> str:
 
 async def dead(desk: Desk, query: Query) -> Context:
     """Dead runs, grouped by what killed them. Each row comes with the options that select its runs."""
-    chosen = which(query, "error", "cause")
-    rows = [(row, runs_of(row, chosen.tenant, chosen.error)) for row in await desk.find("cause", chosen)]
-    # Only an address can have these filters. A redrive or discard does not know them, so the rows then have no buttons.
-    beyond = {name: value for name in ("job", "arg") if (value := query.get(name, "").strip())}
-    return {"causes": rows, "beyond": beyond, "searched": RECENT}
+    found = await desk.find("cause", which(query, RUN_FILTERS))
+    return {"causes": [(row, runs_of(row, filled(query, RUN_FILTERS))) for row in found], "searched": RECENT}
 
 
 async def queues(_desk: Desk, _query: Query) -> Context:

@@ -26,8 +26,9 @@ from rota.cli.web.access import Access, Guard, User
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
 from rota.cli.web.run_actions import Works
-from rota.cli.web.screens import FILTERS, SCREENS, Desk, ask
+from rota.cli.web.screens import SCREENS, Desk, ask
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
+from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS
 from rota.sched.store import open_store
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -54,6 +55,7 @@ _TEMPLATES = jinja2.Environment(
     lstrip_blocks=True,
 )
 _TEMPLATES.filters |= WORDS
+_TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS, JOB_FILTERS=JOB_FILTERS)
 
 
 def console(settings: Settings, access: Access) -> Starlette:
@@ -131,11 +133,7 @@ def _same(path: str, words: str, query: Mapping[str, str]) -> str:
     words = {"ended": "rota runs --history", "dead": "rota dead", "upcoming": "rota jobs"}.get(
         query.get("list", ""), words
     )
-    names = (
-        ("state", "queue", "handler", "tenant", "arg", "since")
-        if words == "rota jobs"
-        else ("state", *FILTERS, "error", "cause")
-    )
+    names = ("state", *(JOB_FILTERS if words in {"rota jobs", "rota load"} else RUN_FILTERS))
     options = [f"--{name}={value}" for name in names if (value := query.get(name))]
     return shlex.join([*words.split(), *options])
 

@@ -16,7 +16,8 @@ from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import split_run
-from rota.sched.client import dead, plans
+from rota.sched.client import dead, lists, plans
+from rota.sched.client.cancel import cancelling
 from rota.sched.client.declared import applying
 from rota.sched.client.waiting import waiting
 from rota.sched.handlers.unannotated import by_name
@@ -31,23 +32,27 @@ from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterable, Mapping
+    from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
     from typing import Self, Unpack
 
     from rota.sched.base.ids import RunKey
     from rota.sched.client.dead import Progress, Which
     from rota.sched.client.declared import Applied
     from rota.sched.client.explain import Reason
+    from rota.sched.client.lists import Listing
     from rota.sched.client.plans import Plan
     from rota.sched.handlers.app import App, Handler
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, Held, Triggered
     from rota.sched.model.job import Call
     from rota.sched.model.policy import Duration
-    from rota.sched.model.request import Options, Submittable
+    from rota.sched.model.request import Options, Parts, Submittable
+    from rota.sched.model.selection import JobKeywords, RunKeywords
+    from rota.sched.model.states import Outcome, State
     from rota.sched.store.protocol import Store
+    from rota.sched.store.status import StatusView
     from rota.sched.store.transaction import Transaction, Work
-    from rota.sched.store.views import JobView
+    from rota.sched.store.views import JobRow, JobState, JobView, RunRow
     from rota.sched.timing.schedule import When
 
 __all__ = ["AsyncClient", "Client", "JobRef", "Submission"]
@@ -74,6 +79,25 @@ def _request(plan: Callable[Concatenate[Any, P], Plan[T]]) -> _Request[P, T]:
         return client._do(plan(client, *args, **kwargs))  # noqa: SLF001 - this is part of both classes
 
     return cast("_Request[P, T]", run)
+
+
+class _List(Protocol[P, T_co]):
+    """The type of a method that lists rows. `Client` returns an iterator, and `AsyncClient` returns an async iterator."""
+
+    @overload
+    def __get__(self, client: Client, owner: type[Client]) -> Callable[P, Iterator[T_co]]: ...
+    @overload
+    def __get__(self, client: AsyncClient, owner: type[AsyncClient]) -> Callable[P, AsyncIterator[T_co]]: ...
+
+
+def _list(listing: Callable[Concatenate[Any, P], Listing[T]]) -> _List[P, T]:
+    """Turns the request for a first page into a method that checks its arguments at once, and reads pages when they are needed."""
+
+    @wraps(listing)
+    def run(client: Any, *args: P.args, **kwargs: P.kwargs) -> Any:
+        return client._rows(listing(client, *args, **kwargs))  # noqa: SLF001 - this is part of both classes
+
+    return cast("_List[P, T]", run)
 
 
 def _with_coroutines(cls: type[T]) -> type[T]:
@@ -198,20 +222,45 @@ class Requests:
         return (yield from plans.submitting(self.store, requests.new_jobs(items), connection))
 
     @_request
-    def cancel(self, target: str, *, running: bool = False, reason: str | None = None) -> Plan[Cancelled]:
-        """Cancels a job and its runs that have not started, or a single run.
+    def cancel(  # noqa: PLR0913 - the fields of the request
+        self,
+        target: str | None = None,
+        *,
+        running: bool = False,
+        reason: str | None = None,
+        everything: bool = False,
+        state: JobState | State | None = None,
+        limit: int | None = None,
+        dry_run: bool = False,
+        progress: Callable[[Cancelled], object] | None = None,
+        **which: Unpack[RunKeywords],
+    ) -> Plan[Cancelled]:
+        """Cancels a job and its runs that have not started, or a single run, or all jobs and live runs that match the filters.
 
-        If the job has already ended, `nothing` is true in the result.
+            client.cancel(handler="send_invoice", arg={"invoice_id": 7}, dry_run=True)
+
+        If the job has already ended, `nothing` is true in the result. Filters select what `jobs` and `runs` list, so a schedule that
+        matches ends, too. If the call is interrupted, the same call continues with the rest.
 
         Args:
             target: the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
             running: also stop runs that are running. Async handlers are cancelled, and sync handlers see `ctx.cancelled`.
             reason: a text for the history of the job.
+            everything: select all jobs and live runs, without a filter.
+            state: only jobs or only live runs in this state.
+            limit: the most jobs and single runs to cancel.
+            dry_run: change nothing, and return what would be done.
+            progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the
+                call stops.
+            which: the filters of `runs`, except `cause`. `error` selects only runs.
 
         Raises:
-            NotFound: the job does not exist.
+            UsageError: the call selects nothing, has both a target and filters, or a filter is empty.
+            NotFound: the job, queue or handler does not exist.
         """
-        return (yield from plans.single(self.store.change(target, Cancel(self.name, reason, running=running))))
+        change = Cancel(self.name, reason, running=running)
+        how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress}
+        return (yield from cancelling(self.store, target, change, which, state=state, limit=limit, **how))
 
     @_request
     def update(  # noqa: PLR0913 - the fields of the request
@@ -225,7 +274,7 @@ class Requests:
         run_now: bool = False,
         by: str | None = None,
         reason: str | None = None,
-        **parts: Any,
+        **parts: Unpack[Parts],
     ) -> Plan[Edited]:
         """Changes a stored job. Everything that you do not name stays the same.
 
@@ -323,6 +372,62 @@ class Requests:
         """
         return (yield from plans.single(self.store.show(*split_run(target))))
 
+    @_list
+    def jobs(
+        self, *, state: JobState | None = None, limit: int | None = None, **which: Unpack[JobKeywords]
+    ) -> Listing[JobRow]:
+        """Lists the jobs that have not started, and the schedules that have not ended, as `rota jobs` does.
+
+            for job in client.jobs(queue="mail", state="paused"):
+                print(job["id"], job["next_run_at"])
+
+        Without a limit, this reads any number of rows page by page, in no particular order. With `AsyncClient`, use `async for`.
+
+        Args:
+            state: only jobs in this state.
+            limit: read only this many rows, in one request. The next job to run then comes first.
+            queue, handler, tenant: only jobs with these values.
+            job: only this job, by id, unique prefix of the id, name or key.
+            arg: only jobs with these arguments, by name. They are compared as text, so "7" finds the number 7, too.
+            since, until: only jobs that were submitted in this period.
+
+        Raises:
+            UsageError: a filter is unknown, empty or invalid.
+            NotFound: `job` does not exist. The iterator raises this.
+        """
+        return lists.of_jobs(which, state, limit)
+
+    @_list
+    def runs(
+        self,
+        *,
+        state: State | Outcome | None = None,
+        history: bool = False,
+        limit: int | None = None,
+        **which: Unpack[RunKeywords],
+    ) -> Listing[RunRow]:
+        """Lists live runs, or ended ones, as `rota runs` does. It pages like `jobs`, takes its filters, and raises the same errors.
+
+        Args:
+            state: only runs in this state. An outcome, such as "succeeded" or "dead", lists runs that have ended in this way.
+            history: list ended runs instead of live ones. Dead runs are not part of history.
+            limit: read only this many rows, in one request. The latest run then comes first.
+            error: only runs with this text in their reason or errors. Case does not matter.
+            cause: only dead runs with this cause, as `rota dead --causes` prints it.
+            since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it.
+        """
+        return lists.of_runs(which, state, limit, history=history)
+
+    @_list
+    def dead(self, *, limit: int | None = None, **which: Unpack[RunKeywords]) -> Listing[RunRow]:
+        """Lists dead runs, as `rota dead` does. This is the same as `runs(state="dead")`."""
+        return lists.of_runs(which, "dead", limit, history=False)
+
+    @_request
+    def status(self) -> Plan[StatusView]:
+        """Returns the status of members, jobs, runs and queues, as `rota status` shows it."""
+        return (yield from plans.single(self.store.status()))
+
     @_request
     def wait(
         self,
@@ -413,6 +518,7 @@ class Requests:
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs
                 to read. If it raises an exception, the redrive stops.
             queue, handler, tenant: only runs with these values.
+            job, arg: only runs of this job, or with these arguments, as for `jobs`.
             error: only runs with this text in their reason or errors.
             cause: only runs with this cause, as `rota dead --causes` prints it.
             since, until: only runs that died in this period. `until` also works together with the names of jobs.
@@ -470,6 +576,12 @@ class Client(Requests):
         """Runs one of the store's transactions on this client's connection."""
         return self._do(plans.single(txn))
 
+    def _rows(self, listing: Listing[T] | None) -> Iterator[T]:
+        while listing is not None:
+            page = self.run(self.store.find(listing.kind, listing.which))
+            yield from listing.rows(page)
+            listing = listing.following(page)
+
     def _do(self, plan: Plan[T]) -> T:
         return run_now(self._work(plan, self._carry_out))
 
@@ -483,7 +595,7 @@ class Client(Requests):
 
 @_with_coroutines
 class AsyncClient(Requests):
-    """The asyncio version of `Client`. It has the same methods, which have to be awaited.
+    """The asyncio version of `Client`. It has the same methods, which have to be awaited. Read lists with `async for`.
 
         async with AsyncClient.open("postgresql://rota:secret@127.0.0.1/rota") as client:
             await client.submit(send_invoice.call(invoice_id=7))
@@ -507,6 +619,13 @@ class AsyncClient(Requests):
 
     async def run(self, txn: Transaction[T]) -> T:
         return await self._do(plans.single(txn))
+
+    async def _rows(self, listing: Listing[T] | None) -> AsyncIterator[T]:
+        while listing is not None:
+            page = await self.run(self.store.find(listing.kind, listing.which))
+            for row in listing.rows(page):
+                yield row
+            listing = listing.following(page)
 
     async def _do(self, plan: Plan[T]) -> T:
         return await run_awaited(self._work(plan, self._carry_out))

@@ -7,14 +7,15 @@ request continues with the rest.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.arguments import check_callback, check_count, check_filled, check_flags, check_text, quoted
+from rota.sched.base.arguments import check_callback, check_count, check_flags, check_text, quoted
 from rota.sched.base.durations import rfc3339, utc
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey, split_run
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
+from rota.sched.model.selection import RUN_FILTERS, RunKeywords, checked
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -34,18 +35,13 @@ PAUSE = 0.05
 """The longest pause between two batches of a redrive with a rate, in seconds. It leaves room for other work in the store."""
 SLOWEST, FASTEST = 0.00001, 1_000_000
 """The limits of a rate, in runs per second."""
+BASIC_FILTERS = frozenset({"queue", "handler", "tenant", "error", "cause", "since", "until"})
+"""The filters that every store applies to a redrive. A store that applies more names them all in its `dead_filters`."""
 
 
-class Which(TypedDict, total=False):
+class Which(RunKeywords, total=False):
     """The filters of `Client.redrive`, which documents them."""
 
-    queue: str | None
-    handler: str | None
-    tenant: str | None
-    error: str | None
-    cause: str | None
-    since: datetime | None
-    until: datetime | None
     limit: int | None
     max_redrives: int | None
 
@@ -53,31 +49,26 @@ class Which(TypedDict, total=False):
 def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **which: Unpack[Which]) -> DeadFilter:
     """Returns the filter for a request. Raises UsageError if the request selects no runs, or has both runs and filters."""
     check_flags(everything=everything)
-    if unknown := which.keys() - Which.__optional_keys__:
-        raise UsageError(f"unknown filter {min(unknown)!r}: use {', '.join(Which.__annotations__)}")
-    given: dict[str, Any] = {name: value for name, value in which.items() if value is not None}
-    described = everything or bool(given.keys() - {"limit", "max_redrives"})
+    given = checked(which, [*RUN_FILTERS, "limit", "max_redrives"])
+    described = everything or bool(given)
     if not runs and not described:
         raise UsageError(
-            "no dead runs selected: name them (JOB@SCHEDULED_FOR), give queue, handler, tenant, error, since or until, or select all"
+            "no dead runs selected: name them (JOB@SCHEDULED_FOR), give a filter such as queue or handler, or select all"
         )
     if runs and described:
         raise UsageError("runs and filters together: give either the runs or filters")
-    for name, value in given.items():
-        if name in {"since", "until"}:
-            given[name] = utc(value, name)
-        elif name in {"limit", "max_redrives"}:
-            check_count(value, name, least=int(name == "limit"))
-        else:
-            check_text(value, name, requests.REASON_LIMIT)
-            check_filled(value, name)
-            if name == "handler" and not all(value.split(".")):
-                raise UsageError(f"handler {value!r} has an empty part: give HANDLER or APP.HANDLER")
+    for name, least in (("limit", 1), ("max_redrives", 0)):
+        if (value := which.get(name)) is not None:
+            check_count(value, name, least)
+            given[name] = value
     return DeadFilter(list(map(_key, runs)), **given)
 
 
 def selecting(store: Store, names: Sequence[str | RunKey], which: Which, *, everything: bool) -> Plan[DeadFilter]:
     """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs."""
+    for name in RUN_FILTERS.keys() - getattr(store, "dead_filters", BASIC_FILTERS):
+        if which.get(name) is not None:
+            raise UsageError(f"this store cannot select dead runs by {name}: list them with `rota dead`, and name them")
     until = which.get("until")
     if until is not None and names and not any(isinstance(name, RunKey) or split_run(name)[1] for name in names):
         until, which = utc(until, "until"), {**which, "until": None}

@@ -44,12 +44,24 @@ if TYPE_CHECKING:
     from rota.sched.handlers.context import Context as Context
     from rota.sched.handlers.context import RunFilter as RunFilter
     from rota.sched.handlers.context import current_run as current_run
+    from rota.sched.model.dead import DeadResult as DeadResult
+    from rota.sched.model.edits import Cancelled as Cancelled
+    from rota.sched.model.edits import Edited as Edited
+    from rota.sched.model.edits import Held as Held
+    from rota.sched.model.edits import Triggered as Triggered
+    from rota.sched.model.job import Call as Call
     from rota.sched.model.job import JobRef as JobRef
     from rota.sched.model.limits import Breaker as Breaker
     from rota.sched.model.limits import Each as Each
     from rota.sched.model.limits import Limit as Limit
     from rota.sched.model.policy import Retry as Retry
     from rota.sched.model.request import Submission as Submission
+    from rota.sched.store.status import StatusView as StatusView
+    from rota.sched.store.views import JobRow as JobRow
+    from rota.sched.store.views import JobView as JobView
+    from rota.sched.store.views import RunRow as RunRow
+    from rota.sched.timing.schedule import Schedule as Schedule
+    from rota.sched.timing.schedule import When as When
     from rota.sched.timing.schedule import after as after
     from rota.sched.timing.schedule import at as at
     from rota.sched.timing.schedule import cron as cron
@@ -61,11 +73,15 @@ _HOMES = {
     "client.client": "AsyncClient Client",
     "handlers.app": "App Cancel NoRetry RetryAfter Snooze",
     "handlers.context": "Context RunFilter current_run",
-    "model.job": "JobRef",
+    "model.dead": "DeadResult",
+    "model.edits": "Cancelled Edited Held Triggered",
+    "model.job": "Call JobRef",
     "model.limits": "Breaker Each Limit",
     "model.policy": "Retry",
     "model.request": "Submission",
-    "timing.schedule": "after at cron every",
+    "store.status": "StatusView",
+    "store.views": "JobRow JobView RunRow",
+    "timing.schedule": "Schedule When after at cron every",
 }
 """The public names, by the module of `rota.sched` that defines them."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -217,7 +217,7 @@ def changed(done: Cancelled | Edited | Held | Triggered) -> dict[str, Any]:
     result: dict[str, Any]
     match done:
         case Cancelled():
-            result = asdict(done)
+            result = done.to_json()
         case Edited():
             result = {"job_id": done.job_id, "version": done.version, "changed": done.changed, "next": done.next}
         case Held():

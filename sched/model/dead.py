@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
+from rota.sched.model.selection import Selection, one_line
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -43,33 +44,18 @@ def _cause(reason: str) -> str:
     return one_line(_WORD.sub("#", reason)) or "#"
 
 
-def one_line(text: str) -> str:
-    """The words of a text, with one space between them."""
-    return " ".join(text.split())
-
-
 def mentions(text: str, reason: str | None, errors: str | None) -> bool:
     """Whether a run's reason or its errors (JSON text) contain a text. Case does not matter."""
     return text.lower() in f"{reason or ''} {errors or ''}".lower()
 
 
 @dataclass(frozen=True, slots=True)
-class DeadFilter:
+class DeadFilter(Selection):
     """Selects dead runs: those in `keys`, or all runs that match every other field. The oldest death comes first."""
 
     keys: Sequence[RunKey] = ()
     """Named runs. The job of each can be a full id, a unique prefix, or the name of a schedule."""
-    queue: str | None = None
-    handler: str | None = None
-    tenant: str | None = None
-    error: str | None = None
-    """Text in the reason or the errors. Case does not matter."""
-    cause: str | None = None
-    """The cause of death, as `cause_of` returns it."""
-    since: datetime | None = None
-    """The earliest time of death."""
-    until: datetime | None = None
-    """The latest time of death."""
+    _: KW_ONLY
     max_redrives: int | None = None
     """Skips runs that were redriven at least this many times."""
     limit: int = MOST
@@ -82,10 +68,6 @@ class DeadFilter:
     """The last run of the previous batch."""
     ready_from: datetime | None = None
     """The earliest time at which to dispatch the first run. Only for a redrive with a rate."""
-
-    def __post_init__(self) -> None:
-        if self.cause is not None:
-            object.__setattr__(self, "cause", one_line(self.cause))
 
 
 @dataclass(frozen=True, slots=True)

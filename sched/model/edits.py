@@ -88,16 +88,24 @@ class Triggered:
 class Cancelled:
     """The result of `Client.cancel`.
 
-    job: whether the job has ended.
+    job: whether the job has ended. With filters, whether any job has.
     runs: the number of runs that have ended.
     asked: the number of running runs that received a stop request.
     running: the number of runs that are still running.
+    targets: with filters, the ids of the jobs and the single runs (`JOB@TIME`) that were cancelled or asked to stop.
+    more: whether more of them match beyond the limit.
     """
 
     job: bool
     runs: int
     asked: int
     running: int
+    targets: tuple[str, ...] = ()
+    more: bool = False
+
+    def to_json(self) -> dict[str, Any]:
+        """The keys are job, runs, asked and running."""
+        return {"job": self.job, "runs": self.runs, "asked": self.asked, "running": self.running}
 
     @property
     def nothing(self) -> bool:

@@ -25,9 +25,11 @@ from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from datetime import date, datetime
 
     from rota.sched.model.policy import Duration, Policy, Retry
-    from rota.sched.timing.schedule import When
+    from rota.sched.timing.policies import DstGap, DstOverlap, Overlap
+    from rota.sched.timing.schedule import Misfire, When
 
 T = TypeVar("T")
 
@@ -52,6 +54,31 @@ class Options(TypedDict, total=False):
     expires: Duration | None
     expect: Duration | None
     on_conflict: OnConflict | None
+
+
+class Parts(TypedDict, total=False):
+    """The single fields that `Client.update` changes, for type checkers. None restores the default."""
+
+    cron: str | None
+    every: Duration | None
+    tz: str | None
+    misfire: Misfire | None
+    catchup_limit: int | None
+    catchup_window: Duration | None
+    grace: Duration | None
+    overlap: Overlap | None
+    jitter: Duration | None
+    start: datetime | str | None
+    end: datetime | str | None
+    exclude: Iterable[date | str] | None
+    max_runs: int | None
+    dst_gap: DstGap | None
+    dst_overlap: DstOverlap | None
+    retry: Retry | Mapping[str, Any] | None
+    timeout: Duration | None
+    expires: Duration | None
+    expect: Duration | None
+    queue: str | None
 
 
 class KeywordOptions(TypedDict, total=False):

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDict, get_args
 
-from rota.sched.model.dead import cause_of, one_line
+from rota.sched.model.dead import cause_of
+from rota.sched.model.selection import Selection
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from datetime import datetime
+    from collections.abc import Iterable, Sequence
+
+    from rota.sched.model.states import Outcome, State
 
 Row = dict[str, Any]
 
@@ -56,44 +58,106 @@ COLUMNS: dict[RowKind, str] = {
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Filter:
-    """Selects the rows that match every given field, `limit` at most (None: all).
+JobState = Literal["scheduled", "paused"]
+JOB_STATES: tuple[JobState, ...] = get_args(JobState)
 
-    queue, handler, tenant: names. A handler may be given by its full name, APP.HANDLER.
+
+class JobRow(TypedDict):
+    """A job that has not ended, with the keys of `rota jobs --json`. Times are RFC 3339 text in UTC."""
+
+    id: str
+    name: str | None
+    handler: str
+    queue: str
+    tenant: str | None
+    submitter: str | None
+    args: dict[str, Any]
+    schedule: dict[str, Any] | None
+    policy: dict[str, Any] | None
+    scheduled_for: str
+    next_run_at: str
+    runs_left: int | None
+    held: bool
+    paused: bool
+    paused_reason: str | None
+    paused_by: str | None
+    paused_at: str | None
+    queue_paused: bool
+    version: int
+    created_at: str
+    changes: list[dict[str, Any]]
+    overdue: dict[str, Any] | None
+
+
+class RunRow(TypedDict):
+    """A run, with its `state` and the keys of `rota runs --json`. Times are RFC 3339 text in UTC.
+
+    Only live runs have the keys from `dispatch` to `limits`. Dead runs have `reason` and `died_at`. Other ended runs have `reason`
+    and the keys from `outcome` on.
+    """
+
+    job_id: str
+    scheduled_for: str
+    state: State | Outcome
+    handler: str
+    queue: str
+    tenant: str | None
+    submitter: str | None
+    args: dict[str, Any]
+    attempt: int
+    losses: int
+    fence: int | None
+    owner: int | None
+    due_at: str
+    claimed_at: str | None
+    begun_at: str | None
+    errors: list[dict[str, Any]] | None
+    lineage: list[dict[str, Any]] | None
+    redrives: int
+    dispatch: NotRequired[int]
+    scheduler: NotRequired[int | None]
+    retry_at: NotRequired[str | None]
+    ready_at: NotRequired[str | None]
+    expires_at: NotRequired[str | None]
+    unknown_since: NotRequired[str | None]
+    policy: NotRequired[dict[str, Any] | None]
+    progress: NotRequired[Any]
+    checkpoint: NotRequired[Any]
+    cancel_requested: NotRequired[bool]
+    cancel_reason: NotRequired[str | None]
+    catchup: NotRequired[bool]
+    missed: NotRequired[int | None]
+    limits: NotRequired[Any]
+    reason: NotRequired[str | None]
+    died_at: NotRequired[str]
+    outcome: NotRequired[Outcome]
+    ended_at: NotRequired[str]
+    result: NotRequired[Any]
+    late_result: NotRequired[Literal["pending", "lost"] | None]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Filter(Selection):
+    """Selects the rows of a list, `limit` at most (None: all).
+
     state: `scheduled` or `paused` for jobs, the state for live runs, the outcome for ended runs.
-    job: an id, a unique prefix of one, a name or an idempotency key.
     jobs: the full ids of several jobs. `limit` then counts for each of them.
     tick: the time that identifies a run, as `split_run` returns it.
-    args: the values of arguments by name. They are compared as text, so "7" finds the number 7, too.
-    cause: what killed dead runs, as `rota.sched.model.dead.cause_of` returns it.
-    error: text within the reason or the errors of a dead or ended run.
-    since, until: bounds for the time when a job was created, or when a run was claimed, died or ended.
     day: a day of history (YYYY-MM-DD, UTC), read page by page, roughly in the order in which runs ended.
+    page: read a list without a limit in pages of at most this many rows. The store chooses an order in which no row moves. A store
+    that ignores this field returns all rows in one page.
     after: the `after` of the previous page.
     recent: search only the latest rows, about RECENT of them, which takes a bounded time. With `until`, only those before it.
     """
 
-    queue: str | None = None
-    handler: str | None = None
-    tenant: str | None = None
     state: str | None = None
-    job: str | None = None
     jobs: Sequence[str] | None = None
     tick: str | None = None
-    args: Mapping[str, str] | None = None
-    cause: str | None = None
-    error: str | None = None
-    since: datetime | None = None
-    until: datetime | None = None
     day: str | None = None
+    page: int | None = None
     after: str | None = None
     recent: bool = False
     limit: int | None = 50
-
-    def __post_init__(self) -> None:
-        if self.cause is not None:
-            object.__setattr__(self, "cause", one_line(self.cause))
 
 
 def causes(deaths: Iterable[Sequence[Any]]) -> list[Row]:
@@ -118,7 +182,7 @@ def causes(deaths: Iterable[Sequence[Any]]) -> list[Row]:
 class Page(NamedTuple):
     """A list of rows.
 
-    after: an opaque marker of the next page of a day of history. None on the last page.
+    after: an opaque marker of the next page. None on the last page. An earlier page can be empty.
     since: a search of recent rows covers the runs that ended after this time. None if there are no earlier ones.
     """
 

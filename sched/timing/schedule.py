@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, fields
 from datetime import date, datetime, timedelta
-from typing import Any, get_args
+from typing import Any, Literal, TypedDict, Unpack, get_args
 
 from rota.sched.base.arguments import check_count, check_text, quoted
 from rota.sched.base.durations import instant, rfc3339, seconds, utc, wall_time
@@ -153,6 +153,30 @@ def _date(value: date | str) -> str:
 
 
 When = Once | Schedule
+Misfire = Literal["run_latest", "run_earliest", "run_all", "skip"]
+
+
+class Policies(TypedDict, total=False):
+    """The policies of a schedule, for type checkers. `cron` documents them."""
+
+    misfire: Misfire
+    catchup_limit: int
+    catchup_window: float | str | timedelta | None
+    grace: float | str | timedelta | None
+    overlap: Overlap
+    jitter: float | str | timedelta
+    start: datetime | str | None
+    end: datetime | str | None
+    exclude: Iterable[date | str]
+    max_runs: int | None
+    dst_gap: DstGap
+    dst_overlap: DstOverlap
+
+
+class IntervalPolicies(Policies, total=False):
+    """The policies of `every`, for type checkers."""
+
+    tz: str
 
 
 def at(instant_: datetime, *, tz: str | None = None) -> Once:
@@ -185,7 +209,7 @@ def after(delay: float | str | timedelta) -> Once:
     return Once(after=seconds(delay, "after"))
 
 
-def cron(expression: str, *, tz: str = "UTC", **policies: Any) -> Schedule:
+def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> Schedule:
     """Runs a job repeatedly, on a cron expression.
 
         client.submit(refresh.call(), cron("0 2 * * *", tz="Europe/Paris", overlap="skip"), name="nightly-refresh")
@@ -218,7 +242,7 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Any) -> Schedule:
     return _requested({"cron": expression, "tz": tz, **policies})
 
 
-def every(interval: float | str | timedelta, **policies: Any) -> Schedule:
+def every(interval: float | str | timedelta, **policies: Unpack[IntervalPolicies]) -> Schedule:
     """Runs a job repeatedly, at a fixed interval.
 
         client.submit(poll.call(), every("30s"), name="poll")

@@ -56,7 +56,7 @@ def schedules(store: str, acks: Acknowledged) -> None:
         submissions[key] = (step, Submission(effect.call(key=key), when, name=key))
     for n, (interval, overlap) in enumerate(EVERY.items()):
         key = f"every-{n}"
-        when = every(interval, misfire="run_all", overlap=overlap, catchup_limit=1000)
+        when = every(interval, misfire="run_all", overlap=overlap, catchup_limit=1000)  # type: ignore[arg-type]
         submissions[key] = (interval, Submission(aeffect.call(key=key), when, name=key))
     with Client.open(store) as client:
         refs = client.submit_many([each for _, each in submissions.values()])

@@ -230,7 +230,8 @@ def test_a_button_changes_exactly_the_runs_that_its_row_counts(fleet, console, b
     assert discarded(path, lambda: None) == 2
     assert {job for (job,) in fleet.db.execute("select job_id::text from rota.dead")} == set(others)
     assert discarded(f"/job?id={others[0]}", lambda: die(17, age="0 s", job=others[0])) == 1
-    assert "do=discard" not in console.send(f"/dead?job={others[0]}")[1]
+    only = die(17)
+    assert discarded(f"/dead?job={only}", lambda: None) == 1
     assert discarded("/dead", lambda: die(17, age="0 s")) == 4
     assert browser.complaints() == []
 

@@ -44,6 +44,7 @@ from rota.sched.model.access import Right
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import OWN
 from rota.sched.model.request import Options
+from rota.sched.model.selection import JobKeywords, RunKeywords
 from rota.sched.timing.schedule import Schedule
 from rota.testing import Sandbox
 from typer.testing import CliRunner
@@ -73,7 +74,7 @@ MEANINGFUL = {
     "[]": "exclude items",
     "{}": "args retry exclude",
     "0": "max_redrives wait.timeout jitter grace catchup_window base delay seconds duration",
-    "'no'": "reason by name key queue tenant handler error cause target runs",
+    "'no'": "reason by name key queue tenant handler error cause target runs job",
 }
 """The odd values that are valid for a parameter. Flags also take False, and optional parameters take None."""
 POLICIES = [each.name for each in fields(Schedule)]
@@ -112,6 +113,10 @@ REQUESTS = {
     "resume_queue": ({"queue": "shop"}, ()),
     "wait": ({"target": "hourly", "timeout": 0}, ()),
     "apply": ({"app": app}, ()),
+    "cancel": ({"target": "hourly"}, RunKeywords.__annotations__),
+    "jobs": ({}, JobKeywords.__annotations__),
+    "runs": ({}, RunKeywords.__annotations__),
+    "dead": ({}, RunKeywords.__annotations__),
     "redrive": ({"queue": "shop"}, Which.__annotations__),
     "discard": ({"queue": "shop"}, Which.__annotations__),
 }
@@ -121,6 +126,10 @@ REQUESTS = {
 def test_each_parameter_of_a_request_refuses_odd_values(box, name):
     valid, more = REQUESTS.get(name, ({"target": "hourly"}, ()))
     assert accepted(name, getattr(box.client, name), valid, more) == []
+
+
+def test_each_parameter_of_a_cancel_with_filters_refuses_odd_values(box):
+    assert accepted("cancel", box.client.cancel, {"queue": "shop"}, RunKeywords.__annotations__) == []
 
 
 def declare(**options):

@@ -26,6 +26,7 @@ nav:
           - docs/guides/broker.md
           - docs/guides/permissions.md
           - SECURITY.md
+          - docs/guides/reading.md
           - docs/guides/history.md
           - docs/guides/coming-from.md
           - docs/guides/crontab.md

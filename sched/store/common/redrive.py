@@ -152,6 +152,8 @@ def _resolved(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[lis
 def _next(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[Sequence[DeadRow]]:
     """The next rows. Skips runs that died after the first batch was read. Otherwise the work might never end."""
     if which.after is None:
+        if which.job is not None:
+            which = replace(which, job=(yield from find_job(store, which.job, which.sender)))
         now, batch.total = yield from store.count_dead(which)
         yield from _check_names(store, which, known=batch.total > 0)
         which = replace(which, until=min(which.until or now, now))

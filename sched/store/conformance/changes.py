@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rota.sched.model.edits import Edited, Triggered
     from rota.sched.model.job import NewJob
     from rota.sched.store.conformance.testbed import House
-    from rota.sched.timing.schedule import When
+    from rota.sched.timing.schedule import Misfire, When
 
 ME = "me@here"
 
@@ -134,7 +134,8 @@ def test_a_due_tick_runs_once_by_the_old_definition(house: House) -> None:
 
 def test_ticks_missed_before_a_change_follow_the_old_misfire_policy(house: House) -> None:
     scheduler = house.join()
-    for misfire, runs in (("run_latest", 1), ("run_all", 20), ("skip", 0)):
+    cases: list[tuple[Misfire, int]] = [("run_latest", 1), ("run_all", 20), ("skip", 0)]
+    for misfire, runs in cases:
         job = _stored(house, every(600, misfire=misfire, catchup_limit=20, grace=1))
         house.bed.pass_time(36_300)
         assert _update(house, job, every=300).runs == runs
@@ -304,7 +305,8 @@ def test_a_paused_job_is_not_claimed_and_records_who_paused_it(house: House) -> 
 
 def test_ticks_missed_during_a_pause_follow_the_misfire_policy(house: House) -> None:
     scheduler = house.join()
-    for misfire, runs in (("run_latest", 1), ("run_earliest", 1), ("run_all", 30), ("skip", 0)):
+    cases: list[tuple[Misfire, int]] = [("run_latest", 1), ("run_earliest", 1), ("run_all", 30), ("skip", 0)]
+    for misfire, runs in cases:
         job = _stored(house, every(60, misfire=misfire, catchup_limit=30, grace=1))
         house.change(job.id, Pause(ME))
         house.bed.pass_time(3630)

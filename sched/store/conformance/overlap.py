@@ -35,7 +35,8 @@ class _Line:
         self.house = house
         self.scheduler, self.worker = house.join(), house.join("worker")
         policies: dict[str, Any] = {k: more.pop(k) for k in ("misfire", "catchup_limit", "max_runs") if k in more}
-        self.job = house.job(when=every(60, overlap=overlap, **policies), **more)
+        policies["overlap"] = overlap
+        self.job = house.job(when=every(60, **policies), **more)
         house.submit(self.job)
         (self.first,) = self.tick()
         self.key = _key(self.first)

@@ -269,3 +269,36 @@ def test_a_list_and_a_discard_find_the_same_runs_by_their_error(house: House) ->
     for error in ("none", "%", "lodz", "\u0142\xf3d\u017a"):
         listed = {row["job_id"] for row in house.find("dead", error=error)}
         assert {key.job_id for key in house.run(house.store.discard(DeadFilter(error=error), "no")).runs} == listed
+
+
+@pytest.mark.parametrize("kind", ["job", "run", "dead", "history"])
+def test_the_pages_of_a_list_have_each_row_once(house: House, kind: RowKind) -> None:
+    scheduler, worker = house.join(), house.join("worker")
+    for when, number in ((Once(), 15), (Once(after=3600), 5)):
+        house.submit(*(house.job(args=f'{{"n":{n % 2}}}', when=when) for n in range(number)))
+    begun = house.begin(worker, *house.claim(scheduler))
+    ends = [End(run.key, run.fence, "dead" if n < 5 else "succeeded", "why") for n, run in enumerate(begun[:10])]
+    house.run(house.store.settle(ends))
+    assert len(house.find(kind)) == 5
+    for args in (None, {"n": "1"}):
+        rows, after, _ = house.run(house.store.find(kind, Filter(args=args, limit=None, page=2)))
+        while after is not None:
+            more, after, _ = house.run(house.store.find(kind, Filter(args=args, limit=None, page=2, after=after)))
+            rows += more
+        assert sorted(map(json.dumps, rows)) == sorted(map(json.dumps, house.find(kind, args=args)))
+
+
+def test_causes_and_discards_select_by_job_and_by_argument(house: House) -> None:
+    if not {"job", "arg"} <= getattr(house.store, "dead_filters", set()):
+        pytest.skip("clients refuse these filters for this store")
+    scheduler, worker = house.join(), house.join("worker")
+    jobs = [house.job(args=json.dumps({"n": n}), key=f"key-{n}") for n in (7, 77, 8, None)]
+    house.submit(*jobs)
+    begun = house.begin(worker, *house.claim(scheduler))
+    house.run(house.store.settle([End(run.key, run.fence, "dead", "why") for run in begun]))
+    assert house.find("dead", args={"n": "null"}) == []
+    cases: list[tuple[dict[str, Any], str]] = [({"args": {"n": "7"}}, jobs[0].id), ({"job": "key-8"}, jobs[2].id)]
+    for which, job_id in cases:
+        assert [row["runs"] for row in house.find("cause", **which)] == [1]
+        assert [key.job_id for key in house.run(house.store.discard(DeadFilter(**which), "no")).runs] == [job_id]
+    assert len(house.find("dead")) == 2

@@ -7,11 +7,13 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import covered
 from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.names import split_handler
 from rota.sched.model.run import Run, shifted
+from rota.sched.model.selection import RUN_FILTERS, has_args
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
@@ -23,11 +25,13 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
-    from rota.sched.store.views import Filter
+    from rota.sched.model.selection import Selection
 
 
 class Dead(Upkeep):
     """The runs that failed for good."""
+
+    dead_filters = frozenset(RUN_FILTERS)
 
     @transaction()
     def redrive(self, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
@@ -92,10 +96,18 @@ class Dead(Upkeep):
         rows, rights = (yield Query(chosen if sender else chosen.limit(limit))), (yield from self._rights())
         return [row for row in rows if covered(rights, sender, row)][:limit]
 
-    def chosen(self, columns: Any, at: Any, which: DeadFilter | Filter) -> Steps[list[Any]]:
-        """The conditions for queue, tenant, handler and the time `at`. A handler APP.NAME stands for those in the app's queues."""
+    def chosen(self, columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
+        """The conditions of a filter, with `at` as its time. They find too much: `passes` decides about the rest.
+
+        A handler APP.NAME stands for those in the app's queues.
+        """
         where = [columns.queue == which.queue] if which.queue is not None else []
         where += [columns.tenant == which.tenant] if which.tenant is not None else []
+        if which.job is not None:
+            where.append(columns["job_id" if "job_id" in columns else "id"] == which.job)
+        for pair in (which.args or {}).items():
+            words = (json.dumps(each, ensure_ascii=False)[1:-1] for each in pair)
+            where += [columns.args.contains(word, autoescape=True) for word in words]
         where += [at >= rfc3339(which.since)] if which.since else []
         where += [at <= rfc3339(which.until)] if which.until else []
         app, name = split_handler(which.handler) if which.handler is not None else (None, None)
@@ -103,8 +115,16 @@ class Dead(Upkeep):
         return where if app is None else [*where, columns.queue.in_((yield from self._served())[app])]
 
 
+def passes(row: Any, which: Selection) -> bool:
+    """Whether a row matches the filters that Python checks, because each database has its own idea of case and of JSON."""
+    return (
+        (which.error is None or mentions(which.error, row.reason, row.errors))
+        and (which.cause is None or which.cause == cause_of(str(row.reason)))
+        and (not which.args or has_args(storable.loads(row.args), which.args))
+    )
+
+
 def _dead_row(run: Run, which: DeadFilter) -> DeadRow:
-    matches = mentions(which.error or "", run.reason, run.errors)
-    matches = matches and which.cause in {None, cause_of(str(run.reason))}
+    matches = passes(run, which)
     redrives = len(json.loads(run.lineage or "[]"))
     return DeadRow(*run.key, datetime.fromisoformat(str(run.ended_at)), run.handler, matches, redrives, revived=False)

@@ -79,7 +79,8 @@ class LatestKeys:
         counts = [(0, 0, 0)]
         for each in (yield from _live_ticks(job_id)):
             counts += [(yield from self.store.cancel_runs(job_id, change.why, now, each, running=change.running))]
-        return Cancelled(job, *map(sum, zip(*counts, strict=True)))
+        runs, asked, running = map(sum, zip(*counts, strict=True))
+        return Cancelled(job, runs, asked, running)
 
 
 def _lock_job(job_id: str) -> Steps[bool]:

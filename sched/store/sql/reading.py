@@ -14,7 +14,6 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.expect import Expected
 from rota.sched.model.run import seconds_between, shifted
 from rota.sched.model.states import OUTCOMES, STATES
@@ -23,7 +22,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.dead import Dead
+from rota.sched.store.sql.dead import Dead, passes
 from rota.sched.store.sql.upkeep import EXPECTING
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -41,6 +40,12 @@ _JSON: dict[str, Callable[[str], Any]] = {
 """The columns that hold JSON text, each with the function that reads it."""
 _PAST = tuple(outcome for outcome in OUTCOMES if outcome != "dead")
 _STATES = {"run": STATES, "dead": ("dead",), "history": _PAST}
+_PAGED = {
+    **dict.fromkeys(("job", "schedule"), ("id",)),
+    "run": ("job_id", "scheduled_for"),
+    **dict.fromkeys(("dead", "history"), ("ended_at", "job_id", "scheduled_for")),
+}
+"""The order of pages. These columns identify a row, never change, and have an index."""
 
 
 class Reading(Dead):
@@ -53,14 +58,16 @@ class Reading(Dead):
         """Lists rows of one kind. Raises NotFound for an unknown job or day."""
         if kind == "day":
             return Page((yield from self._days()))
+        if which.job is not None:
+            which = replace(which, job=(yield from find_job(self, which.job)))
         if kind == "cause":
             dead = yield from self.rows("dead", replace(which, recent=True, limit=RECENT))
             names = ("queue", "handler", "reason", "died_at")
             return Page(causes(map(itemgetter(*names), dead))[: which.limit])
         if which.day is not None:
             return (yield from self._page(which.day, which.after or ""))
-        if which.job is not None:
-            which = replace(which, job=(yield from find_job(self, which.job)))
+        if which.page is not None:
+            return (yield from self._listed(kind, which))
         if which.jobs is None:
             older = []
             if which.recent and which.job is None and kind == "history":
@@ -73,6 +80,9 @@ class Reading(Dead):
         return Page(rows)
 
     def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]:
+        return (yield from self._listed(kind, which)).rows
+
+    def _listed(self, kind: RowKind, which: Filter) -> Steps[Page]:
         jobs = kind in {"job", "schedule"}
         table: Any = t.job if jobs else t.run
         if which.recent and which.job is None:
@@ -81,32 +91,32 @@ class Reading(Dead):
         paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
         at = c.created_at if jobs else c.claimed_at if kind == "run" else c.ended_at
         where = yield from self.chosen(c, at, which)
-        where += [] if which.job is None else [(c.id if jobs else c.job_id) == which.job]
         where += [] if which.tick is None else [c.scheduled_for == which.tick]
         if kind == "schedule":
             where.append(c.recurring)
         if not jobs:
-            where.append(c.state.in_(_STATES[kind]))
+            where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
         if which.state is not None:
             held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
             where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
-        sought = which.error if kind == "dead" else None  # as a redrive does it: each database has its own idea of case
-        if which.error is not None and sought is None:
+        order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
+        exact = which.error is None
+        if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
             text = sa.func.lower(sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.errors, ""))
             where.append(text.contains(which.error.lower(), autoescape=True))
-        order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
-        for pair in (which.args or {}).items():  # finds too much: the last line compares the values
-            words = (json.dumps(each, ensure_ascii=False)[1:-1] for each in pair)
-            where += [c.args.contains(word, autoescape=True) for word in words]
-        limit = which.limit if which.args is None and which.cause is None and sought is None else None
+            exact = True
+        limit = which.limit if exact and which.args is None and which.cause is None else None
+        keys = [c[name] for name in _PAGED[kind]]
+        if which.page is not None:
+            order, limit = [key.desc() for key in keys], which.page
+            if marks := (which.after or "").split():
+                where += [keys[0] <= marks[0], sa.tuple_(*keys) < tuple(marks)]
         more = [_late_result(c)] if kind == "history" else []
         rows: list[Any] = yield Query(sa.select(table, *more).where(*where).order_by(*order).limit(limit))
-        rows = [row for row in rows if sought is None or mentions(sought, row.reason, row.errors)]
+        after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
+        rows = [row for row in rows if passes(row, which)][: which.limit]
         late = {row.id: each._asdict() for row, each in (yield from self._overdue())} if jobs else {}
-        shown = [_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows]
-        if which.cause is not None:
-            shown = [row for row in shown if cause_of(row["reason"]) == which.cause]
-        return [row for row in shown if _has(row["args"], which.args or {})][: which.limit]
+        return Page([_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
 
     @staticmethod
     def _overdue() -> Steps[list[tuple[Any, Expected]]]:
@@ -145,10 +155,11 @@ class Reading(Dead):
 
     def _page(self, day: str, after: str) -> Steps[Page]:
         """A page of a day's history, in the order in which runs ended. `after` names the last run of the previous page."""
-        if day not in {row["day"] for row in (yield from self._days())}:
-            raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
         order = (t.run.c.ended_at, t.run.c.job_id, t.run.c.scheduled_for)
-        where = [t.run.c.state.in_(_PAST), sa.func.substr(t.run.c.ended_at, 1, 10) == day]
+        if not after and day not in {row["day"] for row in (yield from self._days())}:
+            raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
+        first = after.split(maxsplit=1)[0] if after else day
+        where = [_ended(t.run.c), t.run.c.ended_at >= first, t.run.c.ended_at < shifted(f"{day}T00:00:00Z", 86_400)]
         if after:
             where.append(sa.tuple_(*order) > tuple(after.split()))
         rows: list[Any] = yield Query(
@@ -247,10 +258,9 @@ class Reading(Dead):
         return number_check(last, highest, repaired=renumber)
 
 
-def _has(args: Row, wanted: Mapping[str, str]) -> bool:
-    """Whether arguments have these values, as text."""
-    values = {name: args.get(name) for name in wanted}
-    return wanted == {name: each if isinstance(each, str) else json.dumps(each) for name, each in values.items()}
+def _ended(c: Any) -> sa.ColumnElement[bool]:
+    """Selects history. With a list of states, the database would use the index of states, and sort all rows for each page."""
+    return sa.and_(c.ended_at.is_not(None), c.state != "dead")
 
 
 def _late_result(c: Any) -> sa.Label[Any]:

@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
+from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
-from rota.sched.store.postgres.fragments import CAUSE, OF_HANDLER, PAST, WAKE_CHANNEL, tick
+from rota.sched.store.postgres.fragments import CAUSE, PAST, WAKE_CHANNEL, tick
 from rota.sched.store.postgres.jobs.access import AccessStatements, may, rights_of
+from rota.sched.store.postgres.selection import conditions, parameters
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -21,11 +23,10 @@ if TYPE_CHECKING:
 
 _ORDER = "died_at, job_id, scheduled_for"
 _QUEUES = "(select name from rota.queue where %(queue)s::text is null or name = %(queue)s) q"
-_MATCHES = f"""d.queue = q.name and {may("d")} and {OF_HANDLER}
-    and (%(tenant)s::text is null or tenant = %(tenant)s)
-    and died_at >= coalesce(%(since)s::timestamptz, '-infinity') and died_at <= coalesce(%(until)s::timestamptz, 'infinity')"""
 
-COUNT = f"select clock_timestamp(), count(*)::int from {_QUEUES} join rota.dead d on {_MATCHES}"
+
+def _matches(which: DeadFilter) -> str:
+    return " and ".join(["d.queue = q.name", may("d"), *conditions(which, "died_at", without=("error", "cause"))])
 
 
 def _select(rows: str) -> str:
@@ -40,12 +41,15 @@ from ({rows}) d order by {_ORDER}
 """
 
 
-# The index dead_queue serves each queue, and the outer limit merges the queues.
-SELECT_NEXT = _select(f"""select d.* from {_QUEUES} cross join lateral (
-    select * from rota.dead d where {_MATCHES} and (%(after_id)s::uuid is null or (
+def _select_next(which: DeadFilter) -> str:
+    """The index dead_queue serves each queue, and the outer limit merges the queues."""
+    return _select(f"""select d.* from {_QUEUES} cross join lateral (
+    select * from rota.dead d where {_matches(which)} and (%(after_id)s::uuid is null or (
       died_at >= %(after_at)s and ({_ORDER}) > (%(after_at)s, %(after_id)s::uuid, %(after_tick)s::timestamptz)))
     order by {_ORDER} limit %(portion)s) d
   order by {_ORDER} limit %(portion)s""")
+
+
 SELECT_NAMED = _select(f"""select d.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
   join rota.dead d on d.job_id = x.id and d.scheduled_for = x.tick and {may("d")}""")
 
@@ -102,6 +106,8 @@ select coalesce(
 class DeadStatements(AccessStatements):
     """Redrive and discard. Each method takes one batch."""
 
+    dead_filters = frozenset(RUN_FILTERS)
+
     @transaction(pinned=True)
     def redrive(self, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
         """Turns dead runs into runs that schedulers dispatch. Attempts and losses restart at 0. Errors are kept."""
@@ -121,12 +127,13 @@ class DeadStatements(AccessStatements):
 
     @staticmethod
     def count_dead(which: DeadFilter) -> Steps[tuple[datetime, int]]:
-        ((now, total),) = yield Query(COUNT, _params(which))
+        count = f"select clock_timestamp(), count(*)::int from {_QUEUES} join rota.dead d on {_matches(which)}"
+        ((now, total),) = yield Query(count, _params(which))
         return now, total
 
     @staticmethod
     def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
-        return [DeadRow(*row) for row in (yield Query(SELECT_NEXT, _params(which)))]
+        return [DeadRow(*row) for row in (yield Query(_select_next(which), _params(which)))]
 
     @staticmethod
     def named_dead(keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
@@ -153,10 +160,8 @@ def _keys(keys: Sequence[RunKey]) -> dict[str, Any]:
 def _params(which: DeadFilter) -> dict[str, Any]:
     died_at, key = which.after or (None, RunKey("", ""))
     return {
-        **{
-            name: getattr(which, name)
-            for name in ("queue", "handler", "tenant", "error", "cause", "since", "until", "portion")
-        },
+        **parameters(which),
+        "portion": which.portion,
         **rights_of(which.sender),
         "after_at": died_at,
         "after_id": key.job_id or None,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, replace
+from dataclasses import replace
 from datetime import date
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -13,12 +13,13 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
-from rota.sched.store.postgres.fragments import ALIVE, CAUSE, HELD, OF_HANDLER, array, quoted, tick
+from rota.sched.store.postgres.fragments import ALIVE, HELD, array, quoted, tick
 from rota.sched.store.postgres.history_days import DAY, TABLES
 from rota.sched.store.postgres.jobs.access import AccessStatements
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
+from rota.sched.store.postgres.selection import ERRORS, conditions, parameters
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -47,6 +48,7 @@ class _List(NamedTuple):
     at: the time that `since` and `until` compare.
     key: the column with the job's id.
     state, errors: SQL expressions for the filters of these names.
+    paged: the order of pages. These columns identify a row, never change, and have an index.
     """
 
     table: str
@@ -54,7 +56,8 @@ class _List(NamedTuple):
     order: str
     key: str = "job_id"
     state: str = "null"
-    errors: str = "concat(reason, ' ', errors::text)"
+    errors: str = ERRORS
+    paged: tuple[str, ...] = ("job_id", "scheduled_for")
 
 
 _JOBS = _List(
@@ -62,6 +65,7 @@ _JOBS = _List(
     at="created_at",
     order="next_run_at",
     key="id",
+    paged=("id",),
     state="case when paused or queue in (select name from rota.queue where queue.paused) then 'paused' else 'scheduled' end",
 )
 LISTS = {
@@ -71,7 +75,13 @@ LISTS = {
         "rota.run", at="claimed_at", order="claimed_at desc, scheduled_for desc", state="state", errors="errors::text"
     ),
     "dead": _List("rota.dead", at="died_at", order="died_at desc"),
-    "history": _List("rota.history", at="ended_at", order="ended_at desc", state="outcome"),
+    "history": _List(
+        "rota.history",
+        at="ended_at",
+        order="ended_at desc",
+        state="outcome",
+        paged=("job_id", "ended_at", "scheduled_for"),
+    ),
 }
 
 _EXPRESSIONS = {
@@ -172,20 +182,17 @@ class ReadingStatements(AccessStatements):
         """Lists rows of one kind. Raises NotFound for an unknown job or day."""
         if kind == "day":
             return Page((yield from past_days(sizes=True)))
+        if which.job is not None:
+            which = replace(which, job=(yield from find_job(self, which.job)))
         if kind == "cause":
             return Page((yield from _causes(which)))
         if which.day is not None:
             return (yield from _page(which.day, int(which.after or 0)))
-        if which.job is not None:
-            which = replace(which, job=(yield from find_job(self, which.job)))
+        if which.page is not None:
+            return (yield from _next_page(kind, which))
         if not which.recent or which.job or which.jobs:
             return Page((yield from _list(kind, which)))
-        if kind != "history":
-            return Page((yield from _list(kind, which, latest(kind, which))))
-        since = yield from searched_since(which.until)
-        if since is not None and (which.since is None or which.since < since):
-            which = replace(which, since=since)
-        return Page((yield from _list(kind, which)), since=None if since is None else rfc3339(since))
+        return (yield from _recent(kind, which))
 
     @staticmethod
     def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
@@ -267,6 +274,27 @@ def _list(kind: RowKind, which: Filter, table: str | None = None) -> Steps[list[
     return (yield from _read(_columns(kind), f"({rows}) x order by {of.order}", _values(which)))
 
 
+def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
+    """Searches the latest rows."""
+    if kind != "history":
+        return Page((yield from _list(kind, which, latest(kind, which))))
+    since = yield from searched_since(which.until)
+    if since is not None and (which.since is None or which.since < since):
+        which = replace(which, since=since)
+    return Page((yield from _list(kind, which)), since=None if since is None else rfc3339(since))
+
+
+def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
+    """The page that follows `which.after`. The latest job comes first, so new jobs do not keep a list from ending."""
+    of, marks = LISTS[kind], {f"after_{n}": mark for n, mark in enumerate((which.after or "").split())}
+    tests, order = _tests(of, which), ", ".join(f"x.{name} desc" for name in of.paged)
+    if marks:
+        tests += f" and ({', '.join(of.paged)}) < ({', '.join(f'%({name})s' for name in marks)})"
+    page = f"select * from (select * from {of.table} where {tests}) x order by {order} limit %(page)s"
+    rows = yield from _read(_columns(kind), f"({page}) x order by {order}", _values(which) | marks)
+    return Page(rows, " ".join(rows[-1][name] for name in of.paged) if len(rows) == which.page else None)
+
+
 def _causes(which: Filter) -> Steps[list[Row]]:
     """Groups the latest dead runs by their reasons."""
     rest = f"{latest('dead', which)} where {_tests(LISTS['dead'], which)}"
@@ -278,28 +306,14 @@ def _causes(which: Filter) -> Steps[list[Row]]:
 
 def _values(which: Filter) -> dict[str, Any]:
     """The parameters of `_tests`."""
-    pairs = enumerate((which.args or {}).items())
-    return {**asdict(which), "args": None} | {
-        f"{kind}_{n}": pair[kind == "value"] for n, pair in pairs for kind in ("name", "value")
-    }
+    return parameters(which) | {name: getattr(which, name) for name in ("state", "tick", "jobs", "limit", "page")}
 
 
 def _tests(of: _List, which: Filter) -> str:
     """The conditions of a filter."""
-    tests = {
-        "queue": "queue = %(queue)s",
-        "handler": OF_HANDLER,
-        "tenant": "tenant = %(tenant)s",
-        "state": f"{of.state} = %(state)s",
-        "job": f"{of.key} = %(job)s",
-        "tick": "scheduled_for = %(tick)s",
-        "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
-        "cause": f"{CAUSE} = %(cause)s",
-        "error": f"strpos(lower({of.errors}), lower(%(error)s)) > 0",
-        "since": f"{of.at} >= %(since)s",
-        "until": f"{of.at} <= %(until)s",
-    }
-    return " and ".join(test for name, test in tests.items() if getattr(which, name) not in (None, {})) or "true"
+    own = {"state": f"{of.state} = %(state)s", "tick": "scheduled_for = %(tick)s"}
+    tests = [test for name, test in own.items() if getattr(which, name) is not None]
+    return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
 
 
 def _columns(kind: RowKind) -> dict[str, str]:

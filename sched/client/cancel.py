@@ -1,0 +1,135 @@
+"""Cancels a job, a run, or all that match a filter. This is a plan (`sched/client/plans.py`).
+
+With a filter, it reads jobs and then live runs in batches. So it also finds a job that a scheduler claims meanwhile. Each cancel is a
+transaction of its own, which keeps no other job locked. After an interruption, the same request continues with the rest.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import check_callback, check_count, check_flags
+from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.client.lists import check_state
+from rota.sched.model.dead import PORTION
+from rota.sched.model.edits import Cancelled
+from rota.sched.model.names import find_handler
+from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, checked
+from rota.sched.model.states import STATES
+from rota.sched.store.views import JOB_STATES, Filter
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from rota.sched.client.plans import Plan
+    from rota.sched.model.edits import Cancel
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.views import Page, RowKind
+
+
+def cancelling(  # noqa: PLR0913 - the fields of the request
+    store: Store,
+    target: str | None,
+    change: Cancel,
+    which: Mapping[str, Any],
+    *,
+    state: str | None,
+    limit: int | None,
+    everything: bool,
+    dry_run: bool,
+    progress: Callable[[Cancelled], object] | None,
+) -> Plan[Cancelled]:
+    """Carries out `Client.cancel`. Raises UsageError if the request selects nothing, or has both a target and filters."""
+    check_flags(everything=everything, dry_run=dry_run)
+    check_callback(progress, "progress")
+    check_state(state, JOB_STATES + STATES)
+    if limit is not None:
+        check_count(limit, "limit")
+    given = checked(which)
+    described = everything or bool(given) or state is not None
+    if target is not None:
+        if described or limit is not None:
+            raise UsageError("a job and filters together: give either the job or filters")
+        done: Cancelled = yield replace(store.change(target, change), dry=dry_run)
+        return done
+    if not described:
+        raise UsageError("nothing selected: name a job or run, give a filter such as queue or handler, or select all")
+    if "cause" in given:
+        raise UsageError("only dead runs have a cause, and they cannot be cancelled: discard them, or select by error")
+    kinds: list[RowKind] = []
+    if state not in STATES and all(which.get(name) is None for name in RUN_FILTERS.keys() - JOB_FILTERS.keys()):
+        kinds.append("job")
+    if state not in JOB_STATES:
+        kinds.append("run")
+    chosen = Filter(**given, state=state, limit=None, page=PORTION)
+    yield from _check_names(store, chosen)
+    return (yield from _walk(store, kinds, chosen, change, limit=limit, progress=progress, dry_run=dry_run))
+
+
+def _check_names(store: Store, which: Filter) -> Plan[None]:
+    """Raises NotFound for an unknown queue or handler. Raises Refused if several apps have the handler and there is no queue."""
+    if which.queue is not None and which.queue not in {each["name"] for each in (yield store.status()).queues}:
+        raise NotFound(f"there is no queue {which.queue!r}: `rota status` lists the queues")
+    if which.handler is None:
+        return
+    try:
+        find_handler(which.handler, (yield store.handlers()))
+    except NotFound:
+        one = Filter(handler=which.handler, limit=1)
+        if not ((yield store.find("job", one)).rows or (yield store.find("run", one)).rows):
+            raise
+    except Refused:
+        if which.queue is None:
+            raise
+
+
+def _walk(  # noqa: PLR0913 - the fields of the request
+    store: Store,
+    kinds: Sequence[RowKind],
+    which: Filter,
+    change: Cancel,
+    *,
+    limit: int | None,
+    progress: Callable[[Cancelled], object] | None,
+    dry_run: bool,
+) -> Plan[Cancelled]:
+    """Cancels one batch after the other, until the end, the limit, or an exception of `progress`."""
+    batches: list[Cancelled] = []
+    taken: set[str] = set()
+    more = False
+    for kind in kinds:
+        rest: Filter | None = which
+        while rest is not None and not more:
+            page: Page = yield store.find(kind, rest)
+            rest = None if page.after is None else replace(rest, after=page.after)
+            results = []
+            for row in page.rows:
+                if row.get("job_id") in taken:  # the cancel of its job has included this run
+                    continue
+                target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
+                full = len(taken) == limit
+                with suppress(NotFound):  # it has ended, and its history is gone
+                    done: Cancelled = yield replace(store.change(target, change), dry=dry_run or full)
+                    if done.nothing:
+                        results.append(done)
+                    elif more := full:
+                        break
+                    else:
+                        taken.add(target)
+                        results.append(replace(done, targets=(target,)))
+            batches.append(_total(results))
+            if progress is not None and results:
+                progress(batches[-1])
+    return replace(_total(batches), more=more)
+
+
+def _total(parts: Sequence[Cancelled]) -> Cancelled:
+    return Cancelled(
+        job=any(each.job for each in parts),
+        runs=sum(each.runs for each in parts),
+        asked=sum(each.asked for each in parts),
+        running=sum(each.running for each in parts),
+        targets=tuple(target for each in parts for target in each.targets),
+    )

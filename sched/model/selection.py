@@ -1,0 +1,177 @@
+"""The one filter: the fields that select jobs and runs. Pure.
+
+The keyword arguments of clients, the options of commands and the fields of the console derive from `Selection`. A new filter needs
+a field here with its keyword, and a condition in each store (`postgres/selection.py`, and `chosen` in `sql/dead.py`).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
+
+from rota.sched.base.arguments import check_filled, check_storable, check_text, quoted
+from rota.sched.base.durations import utc
+from rota.sched.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+    from datetime import datetime
+
+LONGEST = 1_000
+"""The longest text of a filter, in characters."""
+
+
+class About(NamedTuple):
+    """How users give a filter.
+
+    metavar, help: for the option of the command line.
+    example: for the field of the console.
+    form: whether the value is a text, a time, or pairs of names and values.
+    of_jobs: whether the filter also selects jobs that have not started.
+    keyword: the name that users write, if the field has another one.
+    """
+
+    metavar: str
+    help: str
+    example: str = ""
+    form: Literal["text", "time", "pairs"] = "text"
+    of_jobs: bool = True
+    keyword: str = ""
+
+
+def one_line(text: str) -> str:
+    """The words of a text, with one space between them."""
+    return " ".join(text.split())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """Selects the jobs or runs that match every given field.
+
+    handler: a short name, or a full one: APP.HANDLER.
+    job: an id, a unique prefix of one, a name or an idempotency key.
+    args: the values of arguments by name. They are compared as text, so "7" finds the number 7, too.
+    error: text within the reason or the errors of a run. Case does not matter.
+    cause: what killed dead runs, as `rota.sched.model.dead.cause_of` returns it.
+    since, until: bounds for the time when a job was created, or when a run was claimed, died or ended.
+    """
+
+    queue: str | None = field(default=None, metadata={"about": About("QUEUE", "Only this queue.")})
+    handler: str | None = field(
+        default=None,
+        metadata={"about": About("HANDLER", "Only this handler. Write APP.HANDLER if several apps have it.")},
+    )
+    tenant: str | None = field(default=None, metadata={"about": About("TENANT", "Only this tenant.")})
+    job: str | None = field(
+        default=None, metadata={"about": About("ID", "Only this job, by id, unique prefix of the id, name or key.")}
+    )
+    args: Mapping[str, str] | None = field(
+        default=None,
+        metadata={
+            "about": About(
+                "NAME=VALUE", "Only with this argument. Can be repeated.", "customer_id=7", "pairs", keyword="arg"
+            )
+        },
+    )
+    error: str | None = field(
+        default=None,
+        metadata={"about": About("TEXT", "Only runs with this text in their errors.", "text", of_jobs=False)},
+    )
+    cause: str | None = field(
+        default=None,
+        metadata={
+            "about": About("CAUSE", "Only dead runs with this cause, as `rota dead --causes` prints it.", of_jobs=False)
+        },
+    )
+    since: datetime | None = field(
+        default=None,
+        metadata={"about": About("T", "Only from this time on: RFC 3339, or an age such as 2h.", "2h", "time")},
+    )
+    until: datetime | None = field(
+        default=None,
+        metadata={"about": About("T", "Only up to this time: RFC 3339, or an age such as 2h.", "1h", "time")},
+    )
+
+    def __post_init__(self) -> None:
+        if self.cause is not None:
+            object.__setattr__(self, "cause", one_line(self.cause))
+
+
+class JobKeywords(TypedDict, total=False):
+    """The filters of jobs, for type checkers. `Client.jobs` documents them."""
+
+    queue: str | None
+    handler: str | None
+    tenant: str | None
+    job: str | None
+    arg: Mapping[str, str | float | bool] | None
+    since: datetime | None
+    until: datetime | None
+
+
+class RunKeywords(JobKeywords, total=False):
+    """The filters of runs, for type checkers. `Client.runs` documents them."""
+
+    error: str | None
+    cause: str | None
+
+
+_FIELDS = {each.metadata["about"].keyword or each.name: each for each in fields(Selection)}
+RUN_FILTERS: dict[str, About] = {name: each.metadata["about"] for name, each in _FIELDS.items()}
+"""All filters, by the names that users write."""
+JOB_FILTERS = {name: about for name, about in RUN_FILTERS.items() if about.of_jobs}
+
+
+def checked(keywords: Mapping[str, Any], known: Collection[str] = tuple(RUN_FILTERS)) -> dict[str, Any]:
+    """Returns the fields of a Selection for a user's keywords. Raises UsageError if one is unknown, empty or invalid."""
+    if unknown := keywords.keys() - set(known):
+        raise UsageError(f"unknown filter {min(unknown)!r}: use {', '.join(known)}")
+    checks = {"text": _text, "time": utc, "pairs": _pairs}
+    given = {name: value for name, value in keywords.items() if value is not None and name in _FIELDS}
+    return {_FIELDS[name].name: checks[RUN_FILTERS[name].form](value, name) for name, value in given.items()}  # type: ignore[operator]
+
+
+def _text(value: str, name: str) -> str:
+    check_text(value, name, LONGEST)
+    check_filled(value, name)
+    if name == "handler" and not all(value.split(".")):
+        raise UsageError(f"handler {value!r} has an empty part: give HANDLER or APP.HANDLER")
+    return value
+
+
+def _pairs(pairs: object, what: str) -> dict[str, str]:
+    if not isinstance(pairs, Mapping) or not pairs:
+        raise UsageError(
+            f"{what} is {quoted(pairs)}: give values by name, such as {{'customer_id': 7}}, or leave it out"
+        )
+    found = {}
+    for name, value in pairs.items():
+        _text(name, f"a name in {what}")
+        if not isinstance(value, str | int | float):
+            raise UsageError(f"{what} {name!r} is {quoted(value)}: give a text, a number, True or False")
+        found[name] = _as_text(value)
+        check_storable(found[name], f"{what} {name!r}")
+    return found
+
+
+def _as_text(value: object) -> str:
+    return value if isinstance(value, str) else json.dumps(value)
+
+
+def split_pairs(words: Iterable[str], what: str) -> dict[str, str]:
+    """Parses words of the form NAME=VALUE. Raises UsageError if one has no name, or if a name has two values."""
+    found: dict[str, str] = {}
+    for word in words:
+        name, equals, value = word.partition("=")
+        if not name or not equals:
+            raise UsageError(f"{what} is {word!r}: write NAME=VALUE, for example customer_id=7")
+        if found.setdefault(name, value) != value:
+            raise UsageError(f"{what} has two values for {name!r}, and nothing can match both: give one of them")
+    return found
+
+
+def has_args(args: Mapping[str, Any], wanted: Mapping[str, str]) -> bool:
+    """Whether arguments have these values, as text. A missing argument and None match nothing."""
+    return all(args.get(name) is not None and _as_text(args[name]) == value for name, value in wanted.items())

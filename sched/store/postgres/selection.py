@@ -1,0 +1,44 @@
+"""The conditions of the one filter (`sched/model/selection.py`), for lists, redrives and discards."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.model.selection import Selection
+from rota.sched.store.postgres.fragments import CAUSE, OF_HANDLER
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+ERRORS = "concat(reason, ' ', errors::text)"
+
+
+def conditions(
+    which: Selection, at: str, key: str = "job_id", errors: str = ERRORS, without: Collection[str] = ()
+) -> list[str]:
+    """The conditions for the given fields of a filter, except those in `without`.
+
+    at, key, errors: SQL for the time that `since` and `until` compare, the job's id, and the text that `error` searches.
+    """
+    tests = {
+        "queue": "queue = %(queue)s",
+        "handler": OF_HANDLER,
+        "tenant": "tenant = %(tenant)s",
+        "job": f"{key} = %(job)s",
+        "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
+        "cause": f"{CAUSE} = %(cause)s",
+        "error": f"strpos(lower({errors}), lower(%(error)s)) > 0",
+        "since": f"{at} >= %(since)s",
+        "until": f"{at} <= %(until)s",
+    }
+    given = (each.name for each in fields(Selection) if getattr(which, each.name) not in (None, {}))
+    return [tests[name] for name in given if name not in without]
+
+
+def parameters(which: Selection) -> dict[str, Any]:
+    """The parameters of `conditions`."""
+    values = {each.name: getattr(which, each.name) for each in fields(Selection) if each.name != "args"}
+    for n, (name, value) in enumerate((which.args or {}).items()):
+        values |= {f"name_{n}": name, f"value_{n}": value}
+    return values
