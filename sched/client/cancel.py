@@ -48,14 +48,17 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     if limit is not None:
         check_count(limit, "limit")
     given = checked(which)
-    described = everything or bool(given) or state is not None
+    options = {**which, "state": state, "everything": everything or None, "limit": limit}
+    named = [name for name, value in options.items() if value is not None]
     if target is not None:
-        if described or limit is not None:
-            raise UsageError("a job and filters together: give either the job or filters")
+        if named:
+            raise UsageError(f"a job together with {', '.join(named)}: give either the job or filters")
         done: Cancelled = yield replace(store.change(target, change), dry=dry_run)
         return done
-    if not described:
-        raise UsageError("nothing selected: name a job or run, give a filter such as queue or handler, or select all")
+    if not set(named) - {"limit"}:
+        raise UsageError(
+            "nothing to cancel is selected: name a job or run, give a filter such as queue or handler, or select all"
+        )
     if "cause" in given:
         raise UsageError("only dead runs have a cause, and they cannot be cancelled: discard them, or select by error")
     kinds: list[RowKind] = []

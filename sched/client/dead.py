@@ -53,7 +53,7 @@ def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **whi
     described = everything or bool(given)
     if not runs and not described:
         raise UsageError(
-            "no dead runs selected: name them (JOB@SCHEDULED_FOR), give a filter such as queue or handler, or select all"
+            "no dead runs selected: name them (JOB@SCHEDULED_FOR), give queue, handler, tenant, error, since or until, or select all"
         )
     if runs and described:
         raise UsageError("runs and filters together: give either the runs or filters")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
 
@@ -149,9 +150,11 @@ def _pairs(pairs: object, what: str) -> dict[str, str]:
     found = {}
     for name, value in pairs.items():
         _text(name, f"a name in {what}")
-        if not isinstance(value, str | int | float):
+        with suppress(ValueError):  # a number with thousands of digits
+            if isinstance(value, str | int | float):
+                found[name] = _as_text(value)
+        if name not in found:
             raise UsageError(f"{what} {name!r} is {quoted(value)}: give a text, a number, True or False")
-        found[name] = _as_text(value)
         check_storable(found[name], f"{what} {name!r}")
     return found
 
@@ -166,7 +169,7 @@ def split_pairs(words: Iterable[str], what: str) -> dict[str, str]:
     for word in words:
         name, equals, value = word.partition("=")
         if not name or not equals:
-            raise UsageError(f"{what} is {word!r}: write NAME=VALUE, for example customer_id=7")
+            raise UsageError(f"{what} is {quoted(word)}: write NAME=VALUE, for example customer_id=7")
         if found.setdefault(name, value) != value:
             raise UsageError(f"{what} has two values for {name!r}, and nothing can match both: give one of them")
     return found

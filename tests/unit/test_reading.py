@@ -88,7 +88,13 @@ def test_a_list_reads_a_page_only_when_it_is_needed(box, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "which", [{"history": True, "state": "running"}, {"state": "running", "cause": "x"}, {"arg": {"n": None}}]
+    "which",
+    [
+        {"history": True, "state": "running"},
+        {"state": "running", "cause": "x"},
+        {"arg": {"n": None}},
+        {"arg": {"n": 10**5000}},
+    ],
 )
 def test_a_filter_that_can_match_nothing_is_refused(box, which):
     with pytest.raises(UsageError):
