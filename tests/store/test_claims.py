@@ -286,7 +286,7 @@ create trigger deadlock before {} for each row execute function deadlock();
 
 
 def test_a_claim_repeated_after_a_deadlock_returns_all_its_runs(house):
-    """Without `taken` of `SchedulerState` (sched/store/postgres/jobs/claim.py) the due job waits until it is missed."""
+    """Without `taken` of `SchedulerState` (sched/store/postgres/jobs/scheduler_state.py) the due job waits until it is missed."""
     scheduler, worker = house.join(), house.join("worker")
     again, due = house.job(), house.job()
     house.submit(again)

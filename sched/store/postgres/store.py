@@ -17,17 +17,22 @@ from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.connections.seal import seal
 from rota.sched.store.postgres.connections.session import BACKEND, pooled
 from rota.sched.store.postgres.history_days import make_history
-from rota.sched.store.postgres.jobs.begin_and_end import WorkingStatements
-from rota.sched.store.postgres.jobs.changes import ChangingStatements
-from rota.sched.store.postgres.jobs.fire_schedules import FiringStatements
+from rota.sched.store.postgres.jobs.access import Access
+from rota.sched.store.postgres.jobs.admission import Admission
+from rota.sched.store.postgres.jobs.begin_and_end import BeginAndEnd
+from rota.sched.store.postgres.jobs.changes import Changes
+from rota.sched.store.postgres.jobs.claim import Claims
+from rota.sched.store.postgres.jobs.fire_schedules import FireSchedules
+from rota.sched.store.postgres.jobs.handlers import Handlers
 from rota.sched.store.postgres.jobs.notifications import Listening
-from rota.sched.store.postgres.jobs.redrive import DeadStatements
-from rota.sched.store.postgres.reading.doctor import HealthStatements
-from rota.sched.store.postgres.reading.lists import ReadingStatements
-from rota.sched.store.postgres.upkeep.events import EventStatements
+from rota.sched.store.postgres.jobs.redrive import DeadRuns
+from rota.sched.store.postgres.jobs.submit import Submits
+from rota.sched.store.postgres.reading.doctor import Doctor
+from rota.sched.store.postgres.reading.lists import Reading
+from rota.sched.store.postgres.upkeep.events import EventOutbox
 from rota.sched.store.postgres.upkeep.housekeeping import Housekeeping
-from rota.sched.store.postgres.upkeep.members import MemberStatements
-from rota.sched.store.postgres.upkeep.sweep import DutyStatements
+from rota.sched.store.postgres.upkeep.members import Members
+from rota.sched.store.postgres.upkeep.sweep import Sweep
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
@@ -42,23 +47,31 @@ T = TypeVar("T")
 
 
 class PostgresStore(
-    ChangingStatements,
-    DeadStatements,
-    FiringStatements,
+    Submits,
+    Changes,
+    Claims,
+    FireSchedules,
+    Admission,
+    BeginAndEnd,
+    DeadRuns,
+    Handlers,
+    Access,
     Listening,
-    WorkingStatements,
-    MemberStatements,
-    DutyStatements,
-    EventStatements,
+    Members,
+    Sweep,
+    EventOutbox,
     Housekeeping,
-    ReadingStatements,
-    HealthStatements,
+    Reading,
+    Doctor,
     BaseStore,
 ):
-    """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL."""
+    """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL.
+
+    Each base class is one part, in a file of its own. No part inherits from another: `jobs/shared.py` lists the calls between them.
+    """
 
     def __init__(self, url: str) -> None:
-        super().__init__()
+        self.schedulers = {}
         scheme, _, rest = url.partition("://")
         try:
             _check(url, f"postgresql://{rest}")

@@ -12,6 +12,7 @@ from rota.sched.model.run import Run
 from rota.sched.store.base import BaseStore
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import Delete, locking, portions
+from rota.sched.store.sql.shared import Shared
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Event
 
@@ -48,10 +49,12 @@ _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)
 
 
-class Base(BaseStore):
+class Base(BaseStore, Shared):
     """The base of the store's parts."""
 
     dialect: str
+    closed: Collection[str] = ()
+    """The queues that the latest claim skipped."""
     adjust: Callable[[datetime], datetime] = staticmethod(lambda now: now)
     """Replaces the time that the clock shows. Only for tests."""
 

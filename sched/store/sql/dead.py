@@ -17,7 +17,7 @@ from rota.sched.model.selection import RUN_FILTERS, has_args
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.upkeep import Upkeep
+from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rota.sched.model.selection import Selection
 
 
-class Dead(Upkeep):
+class DeadRuns(Base):
     """The runs that failed for good."""
 
     dead_filters = frozenset(RUN_FILTERS)

@@ -22,8 +22,9 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.dead import Dead, passes
-from rota.sched.store.sql.upkeep import EXPECTING
+from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.dead import passes
+from rota.sched.store.sql.overdue import EXPECTING
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
@@ -48,7 +49,7 @@ _PAGED = {
 """The order of pages. These columns identify a row, never change, and have an index."""
 
 
-class Reading(Dead):
+class Reading(Base):
     """Lists and summaries for people. Nothing here writes, except the repair of the numbers."""
 
     masked_url: str

@@ -14,11 +14,28 @@ from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.access import Access
+from rota.sched.store.sql.admission import Admission
+from rota.sched.store.sql.begin_and_end import BeginAndEnd
 from rota.sched.store.sql.borrowed import run_on, run_on_async
+from rota.sched.store.sql.changes import Changes
+from rota.sched.store.sql.claim import Claims
+from rota.sched.store.sql.clock_changes import ClockChanges
+from rota.sched.store.sql.dead import DeadRuns
+from rota.sched.store.sql.events import EventOutbox
+from rota.sched.store.sql.find_job import FindJob
+from rota.sched.store.sql.fire_schedules import FireSchedules
+from rota.sched.store.sql.handlers import Handlers
+from rota.sched.store.sql.housekeeping import Housekeeping
+from rota.sched.store.sql.limits import Limits
 from rota.sched.store.sql.link import READS, AsyncLink, Link, drive, is_outage, note_writers, translate, translated
+from rota.sched.store.sql.members import Members
 from rota.sched.store.sql.migrate import creation_sql, upgrade
+from rota.sched.store.sql.overdue import Overdue
 from rota.sched.store.sql.reading import Reading
 from rota.sched.store.sql.seal import seal
+from rota.sched.store.sql.submit import Submits
+from rota.sched.store.sql.sweep import Sweep
 from rota.sched.store.sql.waits import limit_connecting
 from rota.sched.store.transaction import Query, Steps, transaction
 from sqlalchemy import exc
@@ -58,8 +75,30 @@ def _asked() -> Steps[set[str]]:
     return {job_id for (job_id,) in (yield Query(_ASKED))}
 
 
-class SqlStore(Reading):
-    """A store in SQLite, MariaDB or MySQL. Its tables begin with `rota_`."""
+class SqlStore(
+    Submits,
+    Changes,
+    FindJob,
+    Claims,
+    FireSchedules,
+    Admission,
+    Limits,
+    BeginAndEnd,
+    DeadRuns,
+    Handlers,
+    Access,
+    Members,
+    Sweep,
+    EventOutbox,
+    Housekeeping,
+    Overdue,
+    ClockChanges,
+    Reading,
+):
+    """A store in SQLite, MariaDB or MySQL. Its tables begin with `rota_`.
+
+    Each base class is one part, in a file of its own. No part inherits from another: `shared.py` lists the calls between them.
+    """
 
     durable = True
     """Whether a commit in SQLite survives a power failure. Only tests turn this off."""

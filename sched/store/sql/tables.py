@@ -60,6 +60,11 @@ def key_id(key: str, scope: str = "") -> str:
     return hashlib.sha256(f"{scope}\0{key}".encode()).hexdigest()[:36]
 
 
+def json_text(value: Any) -> str | None:
+    """The text for a JSON column."""
+    return None if value is None else json.dumps(value, ensure_ascii=False)
+
+
 def right_row(right: Right) -> dict[str, str | None]:
     """The row of a right in `access`. Its id is a hash, so that a right exists only once."""
     names = ("username", "action", "handler", "queue", "tenant")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.access import SHELL, Right, forbidden
 from rota.sched.model.job import FORMER
-from rota.sched.store.postgres.jobs.handlers import NameStatements
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ returning {_COLUMNS}
 """
 
 
-class AccessStatements(NameStatements):
+class Access(Shared):
     """Access rights of AMQP users. Schedulers do not cache them."""
 
     @transaction()

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from datetime import datetime
 
-    from rota.sched.store.postgres.jobs.claim import SchedulerState
+    from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
 MOST_LANES = 1000
 """The most lanes that a scheduler looks at in one go. The next look continues after them."""
@@ -110,7 +110,7 @@ from x where {SAME_RUN}
 """
 
 
-class TurnStatements:
+class Admission:
     """Limits, and the runs that wait for them."""
 
     @staticmethod

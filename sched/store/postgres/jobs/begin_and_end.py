@@ -204,7 +204,7 @@ where {SAME_RUN} and r.owner = %(member)s and r.state = 'running'
 """
 
 
-class WorkingStatements:
+class BeginAndEnd:
     """From begin to end. Each statement commits on its own, and the work may stop after any of them."""
 
     @transaction(pinned=True, single=True)

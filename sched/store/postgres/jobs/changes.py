@@ -10,7 +10,6 @@ from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.fragments import ASLEEP_UNTIL, WAKE_CHANNEL, late, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.fire_schedules import ADVANCE, arrays, cancel_replaced
-from rota.sched.store.postgres.jobs.submit import SubmissionStatements
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -83,7 +82,7 @@ JOB = {"table": "job", "key": "id", "due": _DUE}
 QUEUE = {"table": "queue", "key": "name", "due": ""}
 
 
-class ChangingStatements(SubmissionStatements):
+class Changes:
     """Users' changes to jobs, runs and queues."""
 
     @staticmethod

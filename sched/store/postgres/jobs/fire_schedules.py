@@ -28,8 +28,8 @@ from rota.sched.store.postgres.fragments import (
     quoted,
     tick,
 )
-from rota.sched.store.postgres.jobs.admission import TurnStatements
-from rota.sched.store.postgres.jobs.claim import DISPATCH, POLL_SECONDS, SchedulingStatements, expires
+from rota.sched.store.postgres.jobs.claim import DISPATCH, POLL_SECONDS, expires
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.postgres.jobs.submit import CANCEL_RUNS
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
@@ -37,8 +37,8 @@ from rota.sched.store.values import Fired
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from rota.sched.store.postgres.jobs.claim import SchedulerState
     from rota.sched.store.postgres.jobs.lanes import Lane, Walk
+    from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
 _DUE = f"""j.queue, j.next_run_at, j.held, j.id::text, {tick("j.scheduled_for")}, j.schedule::text, j.runs_left, j.missed,
     j.zone_data, j.ahead"""
@@ -109,7 +109,7 @@ select {DISPATCH} from fired where state = 'waiting'
 """
 
 
-class FiringStatements(TurnStatements, SchedulingStatements):
+class FireSchedules(Shared):
     """Claims of schedules, and starts of held runs."""
 
     @transaction(pinned=True)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from psycopg.types.json import Jsonb
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
 from rota.sched.store.common.limits import announce_limits
-from rota.sched.store.postgres.jobs.admission import TurnStatements
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ order by h.seen_at desc, h.app
 """
 
 
-class NameStatements(TurnStatements):
+class Handlers(Shared):
     """Announced handlers and queues."""
 
     @transaction()

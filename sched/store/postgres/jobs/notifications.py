@@ -12,13 +12,12 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, SLOT_NOTE, WAKE_CHANNEL
-from rota.sched.store.postgres.jobs.claim import SchedulingStatements
+from rota.sched.store.postgres.jobs.shared import Shared
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     import psycopg
-    from rota.sched.store.postgres.connections.link import AsyncLink
 
 log = logging.getLogger(__name__)
 
@@ -26,12 +25,8 @@ AGAIN_SECONDS = 1.0
 """The pause before a new connection."""
 
 
-class Listening(SchedulingStatements):
+class Listening(Shared):
     """Notifications, on a separate connection."""
-
-    def async_link(self, purpose: str) -> AsyncLink:
-        """A connection to the store."""
-        raise NotImplementedError
 
     async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
         """Listens for notifications until the task is cancelled. Returns at once if they cannot arrive.

@@ -11,7 +11,8 @@ from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.postgres.fragments import CAUSE, PAST, WAKE_CHANNEL, tick
-from rota.sched.store.postgres.jobs.access import AccessStatements, may, rights_of
+from rota.sched.store.postgres.jobs.access import may, rights_of
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.postgres.selection import conditions, parameters
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -103,7 +104,7 @@ select coalesce(
 """
 
 
-class DeadStatements(AccessStatements):
+class DeadRuns(Shared):
     """Redrive and discard. Each method takes one batch."""
 
     dead_filters = frozenset(RUN_FILTERS)

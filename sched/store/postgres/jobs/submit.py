@@ -30,7 +30,8 @@ from rota.sched.store.postgres.fragments import (
     sparse,
     tick,
 )
-from rota.sched.store.postgres.jobs.access import AccessStatements, may
+from rota.sched.store.postgres.jobs.access import may
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, Transaction, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -203,7 +204,7 @@ from gone returning 1
 """
 
 
-class SubmissionStatements(AccessStatements):
+class Submits(Shared):
     """Stores new jobs, and cancels jobs."""
 
     def submit(

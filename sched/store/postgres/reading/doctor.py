@@ -97,7 +97,7 @@ where d.datname = current_database()
 """
 
 
-class HealthStatements:
+class Doctor:
     """Checks for `rota doctor`."""
 
     masked_url: str

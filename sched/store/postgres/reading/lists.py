@@ -15,9 +15,9 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.fragments import ALIVE, HELD, array, quoted, tick
 from rota.sched.store.postgres.history_days import DAY, TABLES
-from rota.sched.store.postgres.jobs.access import AccessStatements
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.selection import ERRORS, conditions, parameters
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
@@ -174,7 +174,7 @@ select to_regclass(%(table)s) is not null,
 """
 
 
-class ReadingStatements(AccessStatements):
+class Reading(Shared):
     """Lists and the status. Nothing here writes."""
 
     @transaction()

@@ -82,7 +82,7 @@ select count(*)::int from gone
 """
 
 
-class EventStatements:
+class EventOutbox:
     """Events that wait to be published."""
 
     @transaction(single=True)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from psycopg.types.json import Jsonb
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL, tick
-from rota.sched.store.postgres.jobs.claim import SchedulingStatements
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ where id = %s and state = 'live' returning {tick("clock_timestamp()")}
 """
 
 
-class MemberStatements(SchedulingStatements):
+class Members(Shared):
     """Members. Only sweeps decide whether a lease has expired, and they use the store's clock."""
 
     @transaction()

@@ -201,7 +201,7 @@ _MOVES = {
 }
 
 
-class DutyStatements:
+class Sweep:
     """Sweeps, and the redispatch of dead-lettered runs."""
 
     @transaction(pinned=True, single=True, again=True)

@@ -1,36 +1,33 @@
-"""Handlers, queues and rights in the SQL store, and the search for jobs. These tables are small, so they are read as a whole."""
+"""Handlers and queues in the SQL store. These tables are small, so they are read as a whole."""
 
 from __future__ import annotations
 
 import json
 from collections import defaultdict
 from datetime import datetime
-from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.model.access import Right, Sender, covered, forbidden
-from rota.sched.model.job import FORMER
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
 from rota.sched.model.run import shifted
 from rota.sched.store.common.limits import announce_limits
 from rota.sched.store.sql import gaps
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.limits import Limits
+from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Collection, Sequence
 
-    from rota.sched.base.errors import NotFound, Refused
-    from rota.sched.base.ids import IdRange
+    from rota.sched.base.errors import NotFound
+
 
 CAP = 20_000
 """The default cap of a queue on runs that are published but have not begun."""
 
 
-class Names(Limits):
-    """Handlers, queues and rights."""
+class Handlers(Base):
+    """Announced handlers and queues."""
 
     @staticmethod
     def missing_queues(names: Collection[str]) -> Steps[list[str]]:
@@ -111,65 +108,3 @@ class Names(Limits):
     @staticmethod
     def has_queue(name: str) -> Steps[bool]:
         return bool((yield Query(sa.select(t.queue.c.name).where(t.queue.c.name == name))))
-
-    # Rights.
-
-    @transaction()
-    def access(self, allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
-        """Adds rights, or removes all rights that `revoke` covers, and returns them. Without arguments, returns all rights."""
-        known = yield from self._rights()
-        new = [right for right in dict.fromkeys(allow) if right not in known]
-        if new:
-            yield Query(sa.insert(t.access), [t.right_row(right) for right in new])
-        gone = [right for right in known if any(right.within(each) for each in revoke)]
-        if gone:
-            yield Query(sa.delete(t.access).where(t.access.c.id.in_([t.right_row(right)["id"] for right in gone])))
-        return sorted([*new, *gone] if allow or revoke else known, key=str)
-
-    @staticmethod
-    def _rights() -> Steps[list[Right]]:
-        a = t.access.c
-        return [Right(*row) for row in (yield Query(sa.select(a.username, a.action, a.handler, a.queue, a.tenant)))]
-
-    def allowed(self, sender: Sender | None, job: Any) -> Steps[bool]:
-        """Whether a sender has the rights that it needs on a job or run."""
-        return sender is None or covered((yield from self._rights()), sender, job)
-
-    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
-        """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index."""
-        refusals: dict[int, Refused] = {}
-        for n, (user, handler, queue, tenant) in enumerate(jobs):
-            job = SimpleNamespace(handler=handler, queue=queue, tenant=tenant, submitter=user)
-            if not (yield from self.allowed(Sender(user, ["submit"]), job)):
-                refusals[n] = forbidden(user, handler, queue, tenant)
-            elif not (yield from self.has_queue(queue)):
-                refusals[n] = yield from self.no_such_queue(queue)
-        return refusals
-
-    # Jobs that a user names.
-
-    @staticmethod
-    def jobs_named(name: str) -> Steps[list[str]]:
-        return [job_id for (job_id,) in (yield Query(sa.select(t.job.c.id).where(t.job.c.name == name)))]
-
-    def jobs_with_key(self, key: str) -> Steps[list[str]]:
-        now = yield from self.now()
-        ids = [t.key_id(key), t.key_id(key, FORMER)]
-        found = dict(
-            (yield Query(sa.select(t.key.c.id, t.key.c.job_id).where(t.key.c.id.in_(ids), t.key.c.until > now)))
-        )
-        return [found[each] for each in ids if each in found][:1]
-
-    @staticmethod
-    def jobs_between(span: IdRange) -> Steps[list[str]]:
-        ids: set[str] = set()
-        for column in (t.job.c.id, t.run.c.job_id):
-            rows = yield Query(sa.select(column).distinct().where(column.between(*span)).order_by(column).limit(5))
-            ids.update(job_id for (job_id,) in rows)
-        return sorted(ids)[:5]
-
-    def permitted(self, sender: Sender, job_id: str) -> Steps[bool]:
-        rows: Iterable[Any] = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
-        runs: Iterable[Any] = yield Query(sa.select(t.run).where(t.run.c.job_id == job_id))
-        rights = yield from self._rights()
-        return any(covered(rights, sender, row) for row in (*rows, *runs))

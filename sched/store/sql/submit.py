@@ -1,38 +1,34 @@
-"""Jobs in the SQL store: submit, change and cancel them."""
+"""New jobs in the SQL store, with their names and idempotency keys."""
 
 from __future__ import annotations
 
-import json
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import Sender
-from rota.sched.model.edits import Cancelled
-from rota.sched.model.job import FORMER, FORMER_SECONDS, KEY_SECONDS, JobRef, repetition
+from rota.sched.model.job import KEY_SECONDS, JobRef, repetition
 from rota.sched.model.planning import first_due
-from rota.sched.model.run import claimed, never_ran, shifted
+from rota.sched.model.run import shifted
 from rota.sched.store.apart import apart
-from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.common.on_conflict import take_key
 from rota.sched.store.sql import gaps
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.names import Names
+from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import Delete, locking, portions
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
     from rota.sched.base.errors import Refused
-    from rota.sched.model.edits import Cancel
     from rota.sched.model.job import NewJob
 
 
-class Jobs(Names):
-    """Jobs that have not ended."""
+class Submits(Base):
+    """Decides whether a job is new, a duplicate or refused, and stores it."""
 
     @transaction()
     def submit(
@@ -144,8 +140,6 @@ class Jobs(Names):
         (row,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
         return (yield from self.allowed(sender, row))
 
-    # The statements for `take_key`.
-
     def lock_key(self, job: NewJob) -> Steps[str | None]:
         now, k = (yield from self.now()), t.key.c
         rows = yield Query(sa.select(k.job_id).where(k.id == _key(job), k.until >= now).with_for_update())
@@ -159,105 +153,6 @@ class Jobs(Names):
     def has_future(job_id: str) -> Steps[bool]:
         live = sa.select(t.run.c.job_id).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None))
         return bool((yield Query(sa.select(t.job.c.id).where(t.job.c.id == job_id))) or (yield Query(live)))
-
-    # The statements for `carry_out`.
-
-    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        now = yield from self.now()
-        job = tick is None and (yield from self.cancel_job(job_id, change.why, now))
-        runs, asked, running = yield from self.cancel_runs(job_id, change.why, now, tick, running=change.running)
-        return Cancelled(job, runs, asked, running)
-
-    def cancel_job(self, job_id: str, why: str, now: str) -> Steps[bool]:
-        """Cancels the future of a job. Returns whether it had one."""
-        rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
-        yield from self.end_jobs([job_id], now)
-        yield from self.add([never_ran(row, "cancelled", why, now) for row in rows])
-        return bool(rows)
-
-    @staticmethod
-    def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
-        """Deletes jobs. Keeps their names, so that people can still find them."""
-        j, until = t.job.c, shifted(now, FORMER_SECONDS)
-        named = yield Query(sa.select(j.name, j.id).where(j.id.in_(ids), j.name.is_not(None)))
-        yield Query(Delete(t.job).where(j.id.in_(ids)))
-        rows = [{"id": t.key_id(name, FORMER), "job_id": id_, "request": "", "until": until} for name, id_ in named]
-        if rows:
-            yield Query(Delete(t.key).where(t.key.c.id.in_([row["id"] for row in rows])))
-            yield Query(sa.insert(t.key), rows)
-
-    def cancel_runs(
-        self, job_id: str, why: str, now: str, tick: str | None = None, *, running: bool
-    ) -> Steps[tuple[int, int, int]]:
-        """Cancels live runs of a job. Returns the numbers of ended runs, of stop requests, and of runs that are still running."""
-        which = [] if tick is None else [t.run.c.scheduled_for == tick]
-        runs = yield from self.lock_runs(t.run.c.ended_at.is_(None), *which, job=job_id)
-        after = [run.cancelled(why, now, running=running) for run in runs]
-        yield from self.write(run for run, old in zip(after, runs, strict=True) if run != old)
-        busy = sum(run.live for run in after)
-        return len(runs) - busy, busy if running else 0, busy
-
-    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
-        rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
-        if not rows or not (yield from self.allowed(sender, rows[0])):
-            return None
-        row: Any = rows[0]
-        now = yield from self.now()
-        states = yield Query(sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None)))
-        values = {name: getattr(row, name) for name in StoredJob._fields[2:]}
-        for name in ("args", "schedule", "policy", "changes"):
-            values[name] = json.loads(values[name] or "null")
-        for name in ("created_at", "scheduled_for", "next_run_at"):
-            values[name] = datetime.fromisoformat(values[name])
-        values["changes"] = values["changes"] or []
-        return StoredJob(datetime.fromisoformat(now), live=len(states), **values)
-
-    def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-        yield from self.add_queues({columns["queue"]})
-        now = yield from self.now()
-        ((queue, by, paused),) = yield Query(
-            sa.select(t.job.c.queue, t.job.c.paused_by, t.job.c.paused).where(t.job.c.id == job_id)
-        )
-        due = rfc3339(columns["next_run_at"])
-        changed = {
-            **columns,
-            "schedule": _json(columns["schedule"]),
-            "policy": _json(columns["policy"]),
-            "scheduled_for": rfc3339(columns["scheduled_for"]),
-            "next_run_at": due if queue == columns["queue"] else max(due, now),
-            "paused": paused and by is not None,
-            "held": False,
-        }
-        if by is None:
-            changed["paused_reason"] = None
-        yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changed))
-
-    def add_run(self, job_id: str, at: datetime) -> Steps[None]:
-        ((row,), tick) = (yield Query(sa.select(t.job).where(t.job.c.id == job_id))), rfc3339(at)
-        yield from self.add([claimed(row, tick, tick, tick)._replace(ready_at=tick)])
-
-    def note(self, job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
-        ((known,),) = yield Query(sa.select(t.job.c.changes).where(t.job.c.id == job_id))
-        changes = json.dumps([*json.loads(known or "[]"), entry][-kept:], ensure_ascii=False)
-        yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changes=changes))
-
-    def wake(self, job_id: str, *, at_once: bool) -> Steps[None]:  # noqa: ARG002 - other stores need them
-        """Does nothing: schedulers look for due jobs at least once a second."""
-        yield from ()
-
-    def lock_pause(self, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
-        table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
-        columns = (table.c[each] for each in ("paused", "paused_by", "paused_at", "paused_reason"))
-        rows = yield Query(sa.select(*columns).where(key == name).with_for_update())
-        return ((yield from self.clock()), Paused(*rows[0])) if rows else None
-
-    def write_pause(self, name: str, state: Paused, *, queue: bool) -> Steps[None]:
-        table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
-        whose = {"paused_by": state.by, "paused_at": state.at, "paused_reason": state.reason}
-        yield Query(sa.update(table).where(key == name).values(paused=state.paused, **whose))
-        if not (queue or state.paused):
-            late, now = t.job.c.next_run_at, (yield from self.now())
-            yield Query(sa.update(t.job).where(key == name, late < now).values(next_run_at=now))
 
 
 @transaction()
@@ -281,7 +176,7 @@ def _row(job: NewJob, now: str) -> dict[str, Any]:
     row = {
         **dict.fromkeys(column.name for column in t.job.c),
         **{name: getattr(job, name) for name in ("id", "queue", "handler", "args", "tenant", "submitter", "name")},
-        "policy": _json(job.policy.to_json() if job.policy else None),
+        "policy": t.json_text(job.policy.to_json() if job.policy else None),
         "request": job.request if job.name is not None else None,
         "created_at": now,
         "paused": False,
@@ -295,16 +190,12 @@ def _row(job: NewJob, now: str) -> dict[str, Any]:
     return row | {
         "recurring": True,
         "missed": 0,
-        "schedule": _json(job.when.to_json()),
+        "schedule": t.json_text(job.when.to_json()),
         "scheduled_for": rfc3339(first),
         "next_run_at": max(rfc3339(due), now),
         "runs_left": job.when.max_runs,
         "zone_data": mark,
     }
-
-
-def _json(value: Any) -> str | None:
-    return None if value is None else json.dumps(value, ensure_ascii=False)
 
 
 def _key(job: NewJob) -> str | None:

@@ -1,0 +1,56 @@
+"""The calls between the parts of the Postgres store. mypy checks that a part implements each of them."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from typing import TYPE_CHECKING
+
+from rota.sched.store.common.find_job import Finding
+from rota.sched.store.common.limits import Limiting
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.errors import NotFound, Refused
+    from rota.sched.model.attempts import Dispatch
+    from rota.sched.model.names import HandlerRow
+    from rota.sched.store.postgres.connections.link import AsyncLink
+    from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
+    from rota.sched.store.transaction import Steps
+
+
+class Shared(Finding, Limiting):
+    """What a part may call on the others, by the file that has it. `Finding` is in access.py, and `Limiting` in admission.py."""
+
+    listening = False
+    """Whether notifications arrive."""
+    schedulers: dict[int, SchedulerState]
+    """The state of each scheduler by member id. Only tests have more than one."""
+
+    # access.py
+
+    @abstractmethod
+    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]: ...
+
+    # admission.py
+
+    @abstractmethod
+    def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]: ...
+
+    # claim.py
+
+    @abstractmethod
+    def scheduler(self, member: int) -> SchedulerState: ...
+
+    # handlers.py
+
+    @abstractmethod
+    def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]: ...
+
+    @abstractmethod
+    def no_such_queue(self, name: str) -> Steps[NotFound]: ...
+
+    # ../store.py
+
+    @abstractmethod
+    def async_link(self, purpose: str) -> AsyncLink: ...

@@ -1,0 +1,121 @@
+"""A scheduler's claims in the SQL store: one-off jobs that are due, and runs that are ready to be published again."""
+
+from __future__ import annotations
+
+import random
+from datetime import datetime
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.ids import NAME, RunKey
+from rota.sched.model.run import Run, claimed, seconds_between
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.primary import Delete, portions
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.values import Claimed
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+
+POLL_SECONDS = 1.0
+"""The longest pause between two claims of a scheduler."""
+
+_j, _r = t.job.c, t.run.c
+GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
+"""The queues that are not paused, with their caps."""
+_NOW: Any = sa.bindparam("now")
+_LIMIT: Any = sa.bindparam("limit")
+_QUEUE: Any = sa.bindparam("queue")
+# Do not write `.is_(False)`: MariaDB uses no index for it.
+DUE = sa.select(t.job).where(~_j.paused, ~_j.held, _j.next_run_at <= _NOW)
+DUE = DUE.order_by(_j.next_run_at).limit(_LIMIT)
+"""The first `limit` jobs and schedules that are due `now`."""
+_DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.recurring).with_for_update(skip_locked=True)
+_READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
+_READY = _READY.with_for_update(skip_locked=True)
+_CLAIMED = Delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
+_ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id)
+FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
+"""Schedules that can continue, because their runs have ended."""
+
+
+@lru_cache(maxsize=100)
+def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
+    """The statement that reads when the next job, schedule and ready run of each queue is due."""
+    parts = []
+    for queue in queues:
+        mine = (_j.queue == queue, ~_j.paused, ~_j.held)
+        for kind, column, where in (
+            ("job", _j.next_run_at, (*mine, ~_j.recurring)),
+            ("schedule", _j.next_run_at, (*mine, _j.recurring)),
+            ("run", _r.ready_at, (_r.queue == queue, _r.ready_at.is_not(None))),
+        ):
+            parts.append(sa.select(sa.literal(kind), sa.literal(queue), sa.func.min(column)).where(*where))
+    return sa.union_all(*parts)
+
+
+class Claims(Base):
+    """Turns due jobs into runs, and gives runs their dispatch numbers."""
+
+    @transaction()
+    def claim(self, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
+        """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Skips the `closed` queues."""
+        yield from self.check_live(member)
+        self.closed = closed
+        now = yield from self.now()
+        caps = dict((yield Query(GOING)))
+        queues = [name for name in caps if name not in closed and NAME.fullmatch(name)]
+        next_due = yield from self._next_due(queues)
+        due = {queue for (_, queue), at in next_due.items() if at <= now}
+        runs: list[Run] = []
+        new: set[RunKey] = set()
+        for queue in random.sample(sorted(due), len(due)):  # no queue always comes first
+            share = max(16, limit // len(due))
+            jobs = yield from self._claim_jobs(queue, now, min(share, limit - len(runs)))
+            new.update(run.key for run in jobs)
+            runs += jobs
+            runs += yield from self._claim_runs(queue, now, min(share, limit - len(runs)))
+        claims = len(runs)
+        runs = yield from self.dispatch((yield from self.hold(runs, new)), member, now)
+        turns = yield from self.turns(datetime.fromisoformat(now), limit)
+        firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
+        firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
+        later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
+        wait = 0.0 if claims or firing else min(POLL_SECONDS, turns.wait, max(later, 0.02))
+        return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing, caps)
+
+    @transaction()
+    def next_due(self) -> Steps[str | None]:
+        """The time when something is due next. Only for tests that move the store's clock."""
+        return min((yield from self._next_due([name for name, _ in (yield Query(GOING))])).values(), default=None)
+
+    @staticmethod
+    def _next_due(queues: Sequence[str]) -> Steps[dict[tuple[str, str], str]]:
+        found: dict[tuple[str, str], str] = {}
+        for some in (tuple(queues[n : n + 100]) for n in range(0, len(queues), 100)):
+            found |= {(kind, queue): at for kind, queue, at in (yield Query(_next_due(some))) if at is not None}
+        return found
+
+    def _claim_jobs(self, queue: str, now: str, limit: int) -> Steps[list[Run]]:
+        rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
+        if not rows:
+            return []
+        for ids in portions(row.id for row in rows):
+            yield Query(_CLAIMED, {"ids": ids})
+        return (yield from self.add([claimed(row, row.scheduled_for, row.next_run_at, now) for row in rows]))
+
+    @staticmethod
+    def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
+        return [Run(*row) for row in (yield Query(_READY, {"queue": queue, "now": now, "limit": max(0, limit)}))]
+
+    def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:
+        """Gives each run a new dispatch number."""
+        if not runs:
+            return []
+        numbers = yield from self.numbers(len(runs))
+        given = [run.dispatched(number, member, now) for run, number in zip(runs, numbers, strict=True)]
+        yield from self.write(given)
+        return given

@@ -1,0 +1,38 @@
+"""The search for the job that a user names, in the SQL store (`sched/store/common/find_job.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import sqlalchemy as sa
+from rota.sched.model.job import FORMER
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.base import Base
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from rota.sched.base.ids import IdRange
+
+
+class FindJob(Base):
+    """Finds jobs by their name, their key or a prefix of their id."""
+
+    @staticmethod
+    def jobs_named(name: str) -> Steps[list[str]]:
+        return [job_id for (job_id,) in (yield Query(sa.select(t.job.c.id).where(t.job.c.name == name)))]
+
+    def jobs_with_key(self, key: str) -> Steps[list[str]]:
+        now = yield from self.now()
+        ids = [t.key_id(key), t.key_id(key, FORMER)]
+        found = dict(
+            (yield Query(sa.select(t.key.c.id, t.key.c.job_id).where(t.key.c.id.in_(ids), t.key.c.until > now)))
+        )
+        return [found[each] for each in ids if each in found][:1]
+
+    @staticmethod
+    def jobs_between(span: IdRange) -> Steps[list[str]]:
+        ids: set[str] = set()
+        for column in (t.job.c.id, t.run.c.job_id):
+            rows = yield Query(sa.select(column).distinct().where(column.between(*span)).order_by(column).limit(5))
+            ids.update(job_id for (job_id,) in rows)
+        return sorted(ids)[:5]

@@ -1,0 +1,104 @@
+"""Turns the due ticks of schedules into runs in the SQL store. The rules are in `rota.sched.model.planning`."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.durations import rfc3339
+from rota.sched.model.limits import gates, only_alone
+from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
+from rota.sched.model.run import Run, claimed, never_ran
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.claim import DUE, FREE_SCHEDULES, GOING
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.values import Fired
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+_j, _r = t.job.c, t.run.c
+_DUE_SCHEDULES = DUE.where(_j.recurring, _j.queue.in_(sa.bindparam("queues", expanding=True))).with_for_update(
+    skip_locked=True
+)
+_LIVE = sa.select(_r.job_id).where(_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
+
+
+class FireSchedules(Base):
+    """Advances due schedules."""
+
+    @transaction()
+    def fire(self, member: int, limit: int) -> Steps[Fired]:
+        """Advances due schedules: their ticks become runs or are skipped. Also starts held runs whose limits have room."""
+        yield from self.check_live(member)
+        admitted = yield from self.admit(member, limit)
+        now = yield from self.now()
+        queues = [name for name, _ in (yield Query(GOING)) if name not in self.closed]
+        rows = yield Query(_DUE_SCHEDULES, {"now": now, "limit": limit, "queues": queues})
+        rows += yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)).with_for_update(skip_locked=True))
+        ticks = TickPlan(datetime.fromisoformat(now))
+        for row in rows:
+            ahead = [datetime.fromisoformat(at) for at in json.loads(row.ahead or "[]")]
+            job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead)
+            live = len((yield Query(_LIVE, {"job": row.id}))) if takes_turns(row.schedule) else 0
+            ticks.add(job, live=live)
+        runs, cancelled = yield from self.apply(ticks, member)
+        dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
+        return Fired(dispatches, ticks.broken, len(ticks.skipped), cancelled)
+
+    def apply(self, ticks: TickPlan, member: int | None) -> Steps[tuple[list[Run], int]]:
+        """Applies a plan for due schedules. Returns the runs to dispatch, and the number of runs that it cancelled."""
+        now, j, cancelled = rfc3339(ticks.now), t.job.c, 0
+        for job_id, at in sorted(ticks.replaced):
+            cancelled += (yield from self.cancel_runs(job_id, replaced_by(at), now, running=True))[0]
+        ids = {each[0] for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
+        rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
+        jobs, limits = {row.id: row for row in rows}, (yield from self.known_limits()).values()
+        new = []
+        for fire in ticks.fired:
+            job, tick = jobs[fire.job_id], rfc3339(fire.at)
+            run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
+            run = run._replace(catchup=fire.catchup, missed=fire.missed)
+            mine = gates(limits, run, alone=takes_turns(job.schedule))
+            # Unless it waits, its job has no other live run, so only other limits can hold it. A change lets it pass them later.
+            if mine is None or member is None or (only_alone(mine) and not fire.waits):
+                new.append(run._replace(limits=mine))
+            else:
+                new.append(run.held(mine))
+        yield from self.add(
+            [never_ran(jobs[skip.job_id], "skipped", skip.reason, now, rfc3339(skip.at)) for skip in ticks.skipped]
+        )
+        runs = [run for run in (yield from self.add(new)) if run.state == "waiting"]
+        for move in ticks.moved:
+            left = jobs[move.job_id].runs_left
+            values = {
+                "scheduled_for": rfc3339(move.next),
+                "next_run_at": rfc3339(move.due),
+                "runs_left": None if left is None else left - move.runs,
+                "missed": move.missed,
+                "zone_data": move.zone_data,
+                "held": False,
+            }
+            yield Query(sa.update(t.job).where(j.id == move.job_id).values(values))
+        yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(held=True))
+        yield from self.end_jobs(ticks.over, now)
+        for job_id, reason in ticks.broken:
+            yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
+        return (runs if member is None else (yield from self.dispatch(runs, member, now))), cancelled
+
+    def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+        yield from self.apply(plan, None)
+        due = {rfc3339(tick): rfc3339(at) for tick, at in ready.items()}
+        runs = yield from self.lock_runs(t.run.c.scheduled_for.in_(due), job=job_id)
+        yield from self.write(
+            run._replace(
+                ready_at=due[run.scheduled_for] if run.state == "waiting" else None,
+                claimed_at=max(str(run.claimed_at), due[run.scheduled_for]),
+                scheduler=None,
+            )
+            for run in runs
+        )

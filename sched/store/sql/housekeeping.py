@@ -1,0 +1,77 @@
+"""The round of maintenance in the SQL store, and what it deletes: old history, expired keys and unused queues."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import sqlalchemy as sa
+from rota.sched.base.durations import count_text
+from rota.sched.model.run import shifted
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.primary import Delete, portions
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.store.protocol import AsyncLink, DropQueues
+
+
+SERVED_SECONDS = 7 * 86_400.0
+"""A queue without jobs is kept this long after a worker last served it."""
+PORTION = 1000
+"""The most ended runs that one transaction deletes."""
+MEMBER_SECONDS = 2 * 86_400.0
+"""Members are kept this long after they have ended."""
+
+
+class Housekeeping(Base):
+    """Maintenance that each scheduler runs once a minute."""
+
+    async def keep_house(self, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
+        """Corrects stored times, finds overdue schedules, and drops old history, expired keys and unused queues.
+
+        Returns log lines.
+        """
+        lines = [*await link.run(self.follow_clock()), *await link.run(self.check_expected())]
+        unused = await link.run(self._unused())
+        gone = await link.run(self._forget_queues(await drop(unused))) if unused else []
+        if gone:
+            lines.append(f"deleted queues without jobs or workers: {', '.join(gone)}")
+        ended = 0
+        while gone_now := await link.run(self._forget(keep)):
+            ended += gone_now
+        return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
+
+    @transaction()
+    def _forget(self, keep: float) -> Steps[int]:
+        """Deletes a portion of the runs of days that ended more than `keep` seconds ago, expired keys and old members."""
+        now = yield from self.now()
+        before, r, m = shifted(now, -keep)[:10], t.run.c, t.member.c
+        old = sa.select(r.job_id, r.scheduled_for).where(r.ended_at < before, r.state != "dead").limit(PORTION)
+        if gone := [(job_id, tick) for job_id, tick in (yield Query(old))]:
+            yield from self.forget(gone)
+        expired = yield Query(sa.select(t.key.c.id).where(t.key.c.until < now).with_for_update(skip_locked=True))
+        for some in portions(key for (key,) in expired):
+            yield Query(Delete(t.key).where(t.key.c.id.in_(some)))
+        yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
+        yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
+        return len(gone)
+
+    @transaction()
+    def _unused(self) -> Steps[list[str]]:
+        """The queues without jobs, runs and workers."""
+        served = sa.select(t.served.c.queue).where(
+            t.served.c.seen_at > shifted((yield from self.now()), -SERVED_SECONDS)
+        )
+        live = sa.select(t.run.c.queue).where(sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead"))
+        used = (served, live, sa.select(t.job.c.queue), sa.select(t.handler.c.queue))
+        idle = (~t.queue.c.paused, *(t.queue.c.name.not_in(names) for names in used))
+        return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.name).where(*idle))))
+
+    @transaction()
+    def _forget_queues(self, names: Sequence[str]) -> Steps[list[str]]:
+        gone = sorted({*names} & {*(yield from self._unused().steps())})
+        yield Query(Delete(t.queue).where(t.queue.c.name.in_(gone)))
+        return gone

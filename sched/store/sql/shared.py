@@ -1,0 +1,110 @@
+"""The calls between the parts of the SQL store. mypy checks that a part implements each of them."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.store.common.find_job import Finding
+from rota.sched.store.common.limits import Limiting
+
+if TYPE_CHECKING:
+    from collections import defaultdict
+    from collections.abc import Collection, Sequence
+    from datetime import datetime
+
+    from rota.sched.base.errors import NotFound, Refused
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.access import Right, Sender
+    from rota.sched.model.admission import Turns
+    from rota.sched.model.dead import DeadFilter
+    from rota.sched.model.edits import Cancel, Cancelled
+    from rota.sched.model.names import Clash, HandlerRow
+    from rota.sched.model.run import Run
+    from rota.sched.store.transaction import Steps, Transaction
+    from rota.sched.store.views import Filter
+
+
+class Shared(Finding, Limiting):
+    """What a part may call on the others, by the file that has it. `Finding` is in find_job.py, and `Limiting` in limits.py."""
+
+    # access.py
+
+    @abstractmethod
+    def _rights(self) -> Steps[list[Right]]: ...
+
+    @abstractmethod
+    def allowed(self, sender: Sender | None, job: Any) -> Steps[bool]: ...
+
+    @abstractmethod
+    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]: ...
+
+    # admission.py
+
+    @abstractmethod
+    def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]: ...
+
+    @abstractmethod
+    def turns(self, now: datetime, most: int) -> Steps[Turns]: ...
+
+    @abstractmethod
+    def admit(self, member: int, most: int) -> Steps[list[Run]]: ...
+
+    # changes.py
+
+    @abstractmethod
+    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]: ...
+
+    @abstractmethod
+    def cancel_job(self, job_id: str, why: str, now: str) -> Steps[bool]: ...
+
+    @abstractmethod
+    def end_jobs(self, ids: Sequence[str], now: str) -> Steps[None]: ...
+
+    @abstractmethod
+    def cancel_runs(
+        self, job_id: str, why: str, now: str, tick: str | None = None, *, running: bool
+    ) -> Steps[tuple[int, int, int]]: ...
+
+    # claim.py
+
+    @abstractmethod
+    def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]: ...
+
+    # clock_changes.py
+
+    @abstractmethod
+    def follow_clock(self) -> Transaction[list[str]]: ...
+
+    # dead.py
+
+    @abstractmethod
+    def chosen(self, columns: Any, at: Any, which: DeadFilter | Filter) -> Steps[list[Any]]: ...
+
+    # handlers.py
+
+    @abstractmethod
+    def missing_queues(self, names: Collection[str]) -> Steps[list[str]]: ...
+
+    @abstractmethod
+    def add_queues(self, names: Collection[str]) -> Steps[bool]: ...
+
+    @abstractmethod
+    def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]: ...
+
+    @abstractmethod
+    def clashes(self) -> Steps[list[Clash]]: ...
+
+    @abstractmethod
+    def _served(self, since: str = "") -> Steps[defaultdict[str, set[str]]]: ...
+
+    @abstractmethod
+    def no_such_queue(self, name: str) -> Steps[NotFound]: ...
+
+    @abstractmethod
+    def has_queue(self, name: str) -> Steps[bool]: ...
+
+    # overdue.py
+
+    @abstractmethod
+    def check_expected(self) -> Transaction[list[str]]: ...
