@@ -8,6 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.base.ids import RunKey
+    from rota.sched.model.states import State
 
 
 class Dispatch(NamedTuple):
@@ -57,7 +58,7 @@ class Standing(NamedTuple):
     locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
     """
 
-    state: str | None
+    state: State | None
     dispatch: int = 0
     handler: str = ""
     fence: int | None = None

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import json
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, assert_never
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import NO_RESULT, Begun, Death, Dispatch, End, Standing
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
-from rota.sched.model.states import STATES, lose
+from rota.sched.model.states import STATES, Outcome, State, is_idle, lose
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -37,10 +37,11 @@ LOST_MESSAGES = {
     "given up": "the broker has lost or rejected its message",
 }
 """Why a run that waits for a worker is published again."""
+_LIVE: dict[str, State] = {state: state for state in STATES}
 
 
 class Run(NamedTuple):
-    """A run in the ledger, live or ended. `state` is one of STATES or OUTCOMES. JSON values are text.
+    """A run in the ledger, live or ended. JSON values are text.
 
     dispatch: the number in the run's one valid message. 0 if it has none.
     scheduler: the member that gave this number.
@@ -53,7 +54,7 @@ class Run(NamedTuple):
 
     job_id: str
     scheduled_for: str
-    state: str
+    state: State | Outcome
     queue: str
     handler: str
     tenant: str | None
@@ -98,13 +99,24 @@ class Run(NamedTuple):
         return self.state in STATES
 
     @property
+    def live_state(self) -> State | None:
+        """The state of a live run. None if it has ended. Rules match all its values, so that mypy finds those that lack a new one."""
+        return _LIVE.get(self.state)
+
+    @property
     def idle(self) -> bool:
         """Whether the run waits for its message, or for its retry."""
-        return self.state in {"waiting", "retrying"}
+        return is_idle(self.live_state)
 
     def late(self, now: str) -> bool:
         """Whether it is too late to begin the run."""
-        return self.live and self.state != "running" and self.expires_at is not None and self.expires_at <= now
+        match state := self.live_state:
+            case "waiting" | "retrying" | "held":
+                return self.expires_at is not None and self.expires_at <= now
+            case "running" | None:
+                return False
+            case _:
+                assert_never(state)
 
     # From its claim to a worker.
 
@@ -130,7 +142,15 @@ class Run(NamedTuple):
 
     def may_begin(self, dispatch: int, now: str) -> bool:
         """Whether the message with this dispatch number begins the run."""
-        ready = self.state == "waiting" or (self.state == "retrying" and str(self.retry_at) <= now)
+        match state := self.live_state:
+            case "waiting":
+                ready = True
+            case "retrying":
+                ready = str(self.retry_at) <= now
+            case "running" | "held" | None:
+                ready = False
+            case _:
+                assert_never(state)
         return ready and self.dispatch == dispatch and not self.late(now)
 
     def begun(self, owner: int, fence: int, now: str) -> Run:
@@ -161,12 +181,20 @@ class Run(NamedTuple):
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:
         """The run for a worker whose begin or end was refused. `lease_ends` is the end of its owner's lease."""
-        if not self.live:
-            return Standing(None)
-        until = {"retrying": self.retry_at, "running": lease_ends}.get(self.state)
+        match state := self.live_state:
+            case None:
+                return Standing(None)
+            case "retrying":
+                until = self.retry_at
+            case "running":
+                until = lease_ends
+            case "waiting" | "held":
+                until = None
+            case _:
+                assert_never(state)
         left = seconds_between(now, until) if until else 0.0
         handler, cancel = self.handler[:101], self.cancel_requested
-        return Standing(self.state, self.dispatch, handler, self.fence, self.owner, cancel, left)
+        return Standing(state, self.dispatch, handler, self.fence, self.owner, cancel, left)
 
     # The end of an attempt.
 
@@ -209,7 +237,7 @@ class Run(NamedTuple):
         result = next((each for each in (self.result, end.result) if each not in {None, NO_RESULT}), None)
         return self._replace(reason=self.reason or end.reason, result=result, errors=errors)
 
-    def ended(self, outcome: str, reason: str | None, now: str) -> Run:
+    def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
         """The run ends, or is dead."""
         return self._replace(state=outcome, reason=reason, ended_at=now, ready_at=None, retry_at=None)
 
@@ -220,9 +248,15 @@ class Run(NamedTuple):
 
     def cancelled(self, why: str, now: str, *, running: bool) -> Run:
         """A user cancels the run. With `running`, a running one gets a stop request. Otherwise it continues."""
-        if self.state != "running":
-            return self.ended("cancelled", why, now)
-        return self._replace(cancel_requested=True, cancel_reason=self.cancel_reason or why) if running else self
+        match state := self.live_state:
+            case "waiting" | "retrying" | "held" | None:
+                return self.ended("cancelled", why, now)
+            case "running":
+                return (
+                    self._replace(cancel_requested=True, cancel_reason=self.cancel_reason or why) if running else self
+                )
+            case _:
+                assert_never(state)
 
     # Recovery.
 
@@ -360,7 +394,7 @@ def claimed(job: Any, tick: str, due: str, now: str) -> Run:
     return Run(job.id, tick, "waiting", *who, due_at=due, claimed_at=now, expires_at=expiry(due, job.policy))
 
 
-def never_ran(job: Any, outcome: str, why: str, now: str, tick: str | None = None) -> Run:
+def never_ran(job: Any, outcome: Outcome, why: str, now: str, tick: str | None = None) -> Run:
     """A tick that ends without a run: the job's next one, or with `tick` the first of a range."""
     run = claimed(job, tick or job.scheduled_for, tick or job.next_run_at, now)
     return run._replace(claimed_at=None).ended(outcome, why, now)

@@ -7,7 +7,7 @@ docs/explanation/protocol.md with TRANSITIONS.
 
 from __future__ import annotations
 
-from typing import Literal, get_args
+from typing import Literal, assert_never, get_args
 
 State = Literal["waiting", "running", "retrying", "held"]
 Outcome = Literal["succeeded", "dead", "cancelled", "skipped", "expired", "discarded"]
@@ -45,6 +45,17 @@ TRANSITIONS: dict[str, tuple[tuple[str, ...], str]] = {
 
 Each is one transaction of the store.
 """
+
+
+def is_idle(state: State | None) -> bool:
+    """Whether a run in this state waits for its message, or for its retry. None stands for a run that has ended."""
+    match state:
+        case "waiting" | "retrying":
+            return True
+        case "running" | "held" | None:
+            return False
+        case _:
+            assert_never(state)
 
 
 def lose(losses: int, *, cancel_requested: bool) -> Literal["lose", "cancel", "poison"]:

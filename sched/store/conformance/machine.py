@@ -28,7 +28,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
-from rota.sched.model.states import LOSSES_LIMIT
+from rota.sched.model.states import LOSSES_LIMIT, TRANSITIONS, State
 from rota.sched.store.watermark import Watermark
 from rota.sched.timing.policies import Overlap
 from rota.sched.timing.schedule import Schedule
@@ -137,7 +137,7 @@ class Run:
     held: bool = False
 
     @property
-    def state(self) -> str:
+    def state(self) -> State:
         if self.held:
             return "held"
         if self.owner is not None:
@@ -145,14 +145,26 @@ class Run:
         return "retrying" if self.retrying else "waiting"
 
     def begun(self, fence: int, owner: int) -> None:
+        before = self.state
         self.fence, self.owner, self.retrying = fence, owner, False
         self.attempt += 1
+        check_move("begin", before, self.state)
 
-    def returned(self, *, spent: bool = False, due: float | None = None) -> None:
+    def returned(self, event: str, *, due: float | None = None) -> None:
         """An attempt has ended, but not the run."""
+        before = self.state
         self.fence = self.owner = None
         self.retrying, self.due = due is not None, due or 0.0
-        self.attempt -= not spent
+        self.attempt -= event != "fail"
+        check_move(event, before, self.state)
+
+
+def check_move(event: str, origin: str, destination: str) -> None:
+    """Checks a move of the expected runs. An invariant then compares them with the store's."""
+    origins, only = TRANSITIONS[event]
+    assert (origin in origins, destination) == (True, only), (
+        f"TRANSITIONS has no {event} from {origin} to {destination}"
+    )
 
 
 def key_of(dispatch: Dispatch) -> RunKey:
@@ -233,9 +245,9 @@ class Protocol(RuleBasedStateMachine):
         if job is not None:
             self.future.remove(job_id)
             self.past.append(RunKey(job_id, job["scheduled_for"]))
+            check_move("cancel", "job", self._place(self.past[-1]))
         for key in idle:
-            del self.runs[key]
-            self.past.append(key)
+            self._ended(key, "cancel")
         for run in busy:
             run.stop_requested = run.stop_requested or running
 
@@ -247,6 +259,7 @@ class Protocol(RuleBasedStateMachine):
             assert self.house.run(self.store.discard(DeadFilter(keys=[key]), "by the machine")).runs == [key]
             self.dead.remove(key)
             self.past.append(key)
+            check_move("discard", "dead", self._place(key))
             return
         again = self.store.redrive(DeadFilter(keys=[key]), Redrive("the machine"))
         assert self.house.run(again).runs == [key]
@@ -254,6 +267,7 @@ class Protocol(RuleBasedStateMachine):
             assert self.house.run(again).runs == []
         self.dead.remove(key)
         self.runs[key] = Run(0)
+        check_move("redrive", "dead", self.runs[key].state)
 
     @rule()
     def time_passes(self) -> None:
@@ -293,6 +307,7 @@ class Protocol(RuleBasedStateMachine):
             assert key.job_id in self.future
             assert key not in {*self.runs, *self.dead, *self.past}, "a tick is claimed once"
             self.runs[key] = Run(number)
+            check_move("claim", "job", self.runs[key].state)
             self.future.remove(key.job_id)
         if lost:
             self._leave(s.member)  # after a lost response, a scheduler gives up its id
@@ -305,7 +320,7 @@ class Protocol(RuleBasedStateMachine):
         for key in self._of(job_id):
             self.runs[key].stop_requested = self.runs[key].owner is not None
             if self.runs[key].owner is None:
-                self._ended(key)
+                self._ended(key, "cancel")
 
     def _passed(self, key: RunKey, run: Run, number: int | None) -> None:
         """A ready run got a new dispatch number, or is held."""
@@ -316,7 +331,12 @@ class Protocol(RuleBasedStateMachine):
         else:
             assert run.dispatch < number, "dispatch numbers rise"
         assert run.due <= self.now, "a retry waits for its time"
+        before = run.state
         run.dispatch, run.held, run.retrying = number or 0, number is None, False
+        if number is not None:
+            check_move("admit" if before == "held" else "dispatch", before, run.state)
+        elif before != "held":
+            check_move("hold", before, run.state)
 
     def _takes_turns(self, job_id: str) -> bool:
         return job_id in self.future and self.recurring.get(job_id, "allow") != "allow"
@@ -334,8 +354,11 @@ class Protocol(RuleBasedStateMachine):
         for key in taken:
             assert key not in {*self.runs, *self.dead, *self.past}, "a tick is claimed once"
             self.runs[key] = Run(numbers.pop(key))
+            check_move("claim", "job", self.runs[key].state)
         left = [key for key in ticks if key not in taken]
         self.past += left[:1]  # one row covers all skipped ticks
+        if left:
+            check_move("skip", "job", self._place(left[0]))
 
     def _of(self, job_id: str, *, held: bool | None = None) -> list[RunKey]:
         mine = ((key, run) for key, run in self.runs.items() if key.job_id == job_id)
@@ -422,11 +445,11 @@ class Protocol(RuleBasedStateMachine):
         requeued = [key for key in lost if key not in {*cancelled, *poisoned}]
         assert (done.cancelled, len(done.deaths), done.requeued) == (len(cancelled), len(poisoned), len(requeued))
         for key in cancelled:
-            self._ended(key)
+            self._ended(key, "cancel")
         for key in poisoned:
-            self._ended(key, self.dead)
+            self._ended(key, "poison")
         for key in requeued:
-            self.runs[key].returned()
+            self.runs[key].returned("lose")
             self.runs[key].losses += 1
 
     def _something_runs(self, n: int) -> None:
@@ -565,7 +588,7 @@ class Protocol(RuleBasedStateMachine):
             refused = self.house.run(self.store.settle([End(key, attempt.fence, fate, fate)]))
             assert refused.keys() == (set() if mine else {key}), "the write is fenced"
             if mine:
-                self._ended(key, self.dead if fate == "dead" else self.past)
+                self._ended(key, {"succeeded": "succeed", "dead": "exhaust", "cancelled": "cancel"}[fate])
             if mine and fate == "succeeded":
                 assert key not in self.effects, "a tick has one effect"
                 self.effects.append(key)
@@ -579,7 +602,7 @@ class Protocol(RuleBasedStateMachine):
         mine = mine and run is not None and not run.stop_requested
         assert refused.keys() == (set() if mine else {key}), "the write is fenced"
         if run is not None and mine:
-            run.returned(spent=kind == "retry", due=None if fate == "release" else self.now + DELAY)
+            run.returned("fail" if kind == "retry" else kind, due=None if fate == "release" else self.now + DELAY)
         return refused.get(key)
 
     @rule(n=nth)
@@ -595,16 +618,22 @@ class Protocol(RuleBasedStateMachine):
         for key, run in [(key, run) for (key, fence), run in mine.items() if (key, fence) not in held]:
             assert key in w.doubtful
             if run.stop_requested:
-                self._ended(key)
+                self._ended(key, "cancel")
             else:
-                run.returned()
+                run.returned("release")
         w.doubtful.clear()
 
     # Invariants.
 
-    def _ended(self, key: RunKey, where: list[RunKey] | None = None) -> None:
-        del self.runs[key]
-        (self.past if where is None else where).append(key)
+    def _ended(self, key: RunKey, event: str) -> None:
+        place = self._place(key)
+        check_move(event, self.runs.pop(key).state, place)
+        (self.dead if place == "dead" else self.past).append(key)
+
+    def _place(self, key: RunKey) -> str:
+        """Where the store has a run that has ended, in the words of TRANSITIONS."""
+        ended = self.house.find("history", job=key.job_id, tick=key.scheduled_for)
+        return f"history:{ended[0]['outcome']}" if ended else "dead"  # `all_ticks_are_as_expected` checks the dead ones
 
     @invariant()
     def runs_of_a_job_do_not_overlap(self) -> None:

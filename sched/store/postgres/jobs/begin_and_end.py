@@ -10,6 +10,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import NO_RESULT, Begins, Begun, Death, End, Standing
 from rota.sched.model.limits import JOB
 from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
+from rota.sched.model.states import is_idle
 from rota.sched.store.postgres.fragments import (
     DEAD,
     DEATH,
@@ -286,7 +287,7 @@ def _could_end(run: Standing, end: End) -> bool:
 
 
 def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
-    return run.state in {"waiting", "retrying"} and run.handler not in handlers
+    return is_idle(run.state) and run.handler not in handlers
 
 
 def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
