@@ -13,6 +13,7 @@ COLLECTOR = "sched/scheduler/collector.py"
 SCHEDULER = "sched/scheduler/service.py"
 WATERMARK = "sched/store/watermark.py"
 SCHEDULING = "sched/store/postgres/jobs/claim.py"
+SCHEDULER_STATE = "sched/store/postgres/jobs/scheduler_state.py"
 WORKING = "sched/store/postgres/jobs/begin_and_end.py"
 HEARTBEAT = "sched/member/heartbeat.py"
 DAYS = "sched/store/postgres/history_days.py"
@@ -570,7 +571,7 @@ MUTATIONS = (
     Mutation(
         "schedules-of-a-dead-scheduler-are-found-late",
         0,
-        (Edit(SCHEDULING, "if new:  # another scheduler", "if False:  # another scheduler"),),
+        (Edit(SCHEDULER_STATE, "if new:  # another scheduler", "if False:  # another scheduler"),),
         (CLAIMS + "test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once",),
     ),
     Mutation(
