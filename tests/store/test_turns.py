@@ -12,7 +12,7 @@ import pytest
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
-from rota.sched.model.edits import Cancel
+from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.timing.schedule import Schedule
 
@@ -154,6 +154,30 @@ def test_a_concurrent_cancel_and_end_do_not_deadlock(house):
     assert cancel.join().job
     assert line.states() == []
     assert sorted(house.outcomes(line.job.id)) == ["cancelled", "succeeded"]
+
+
+@pytest.mark.parametrize("running", [True, False])
+def test_a_cancel_finds_the_run_that_begins_while_it_waits(house, running):
+    house.submit()
+    (sent,) = house.claim(house.join())
+    key = RunKey(sent.job_id, sent.scheduled_for)
+    with opened(house, house.store.begin(house.join("worker"), [(key, sent.dispatch)])) as begin:
+        cancel = Meanwhile(house, house.store.change(sent.job_id, Cancel("me@here", running=running)))
+        cancel.wait_for_lock()
+        begin.commit()
+    assert cancel.join() == Cancelled(job=False, runs=0, asked=int(running), running=1)
+    assert house.sql("select state, cancel_requested from rota.run") == [("running", running)]
+
+
+@pytest.mark.parametrize("kind", ["retry", "snooze", "release"])
+def test_a_cancel_ends_the_run_that_stops_running_while_it_waits(house, kind):
+    *_, begun = house.started()
+    with opened(house, house.store.settle([End(begun.key, begun.fence, kind)])) as end:
+        cancel = Meanwhile(house, house.store.change(begun.key.job_id, Cancel("me@here", running=True)))
+        cancel.wait_for_lock()
+        end.commit()
+    assert cancel.join() == Cancelled(job=False, runs=1, asked=0, running=0)
+    assert house.outcomes(begun.key.job_id) == ["cancelled"]
 
 
 def test_the_end_of_a_run_wakes_a_scheduler_for_the_next_one(house, store_url):

@@ -169,15 +169,21 @@ where j.id = x.id and j.schedule is null and (
 """
 
 
+# A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its fate. Without
+# `running`, runs that were already running stay unlocked: the transaction of a caller who replaces a job must not delay their end.
 CANCEL_RUNS = f"""
-with idle as materialized (
-  select job_id, scheduled_for from rota.run
-  where job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s) and state <> 'running'
+with seen as materialized (
+  select scheduled_for, state = 'running' and not %(running)s as spared from rota.run
+  where job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s)
+),
+locked as materialized (
+  select scheduled_for, state = 'running' as runs from rota.run
+  where job_id = %(id)s and scheduled_for = any(array(select scheduled_for from seen where not spared))
   order by scheduled_for for update
 ),
 gone as (
-  delete from rota.run r using idle
-  where r.job_id = idle.job_id and r.scheduled_for = idle.scheduled_for and r.state <> 'running' returning r.*
+  delete from rota.run
+  where job_id = %(id)s and scheduled_for = any(array(select scheduled_for from locked where not runs)) returning *
 ),
 past as (
   insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
@@ -185,13 +191,11 @@ past as (
 ),
 stopping as (
   update rota.run set cancel_requested = true, cancel_reason = coalesce(cancel_reason, %(reason)s)
-  where %(running)s and job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s)
-    and state = 'running' returning 1
+  where %(running)s and job_id = %(id)s and scheduled_for = any(array(select scheduled_for from locked where runs)) returning 1
 ),
 notified as (select pg_notify('{WAKE_CHANNEL}', '{CANCEL_NOTE}' || %(id)s) where exists (select from stopping))
 select (select count(*) from past), (select count(*) from stopping) + 0 * (select count(*) from notified),
-  (select count(*) from rota.run where job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s)
-    and state = 'running')
+  (select count(*) from seen where spared) + (select count(*) from locked where runs)
 """
 
 CANCEL_JOB = f"""
