@@ -21,7 +21,7 @@ from rota.sched.store.postgres.reading.doctor import id_check
 
 from tests.conftest import BOUND, NEXT
 from tests.field.broker import channel
-from tests.field.test_dlq import set_policy
+from tests.field.test_dead_letters import set_policy
 
 
 def test_a_healthy_fleet_passes_all_checks(fleet):

@@ -706,7 +706,9 @@ MUTATIONS = (
         "changes-create-past-ticks",
         0,
         (Edit(EDIT, "after = max(now, place.since,", "after = max(place.since,"),),
-        ("tests/field/test_mis.py::test_mis_02_a_shorter_period_adds_no_missed_ticks_for_the_time_before_the_change",),
+        (
+            "tests/field/test_missed_ticks.py::test_mis_02_a_shorter_period_adds_no_missed_ticks_for_the_time_before_the_change",
+        ),
     ),
     Mutation(
         "changes-make-schedules-due-at-once",

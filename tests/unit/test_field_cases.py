@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
+PAGE = ROOT / "tests" / "field" / "field-cases.md"
 ROWS = re.findall(
     r"^\| ([A-Z]{3}-\d\d) \| (.+?) \| (.+?) \| (.+?) \|$",
-    (ROOT / "tests" / "field" / "field-cases.md").read_text(encoding="utf-8"),
+    PAGE.read_text(encoding="utf-8"),
     re.MULTILINE,
 )
 FILES = [*(ROOT / "tests").rglob("test_*.py"), *(ROOT / "sched" / "store" / "conformance").glob("*.py")]
@@ -60,3 +61,11 @@ def test_every_test_of_a_case_quotes_code_from_the_file_that_it_names(test, docs
     text = "\n".join((ROOT / file).read_text(encoding="utf-8") for file in files)
     words = re.findall(r"`([^`]+)`", docstring) + re.findall(r"\b[A-Z][A-Z_]+\b", docstring)
     assert [word for word in words if word in text], f"{test}: none of {words} is in {files}"
+
+
+@pytest.mark.parametrize("kind", sorted({row[0][:3] for row in ROWS}))
+def test_every_section_names_the_files_that_test_its_cases(kind):
+    (line,) = re.findall(rf"\({kind}\)\n\nTests: (.+)", PAGE.read_text(encoding="utf-8"))
+    named = re.compile(rf"def test(?:_[a-z]{{3}}_\d\d)*_{kind.lower()}_\d\d")
+    listed = {ROOT / path for path in re.findall(r"`(.+?)`", line)}
+    assert listed == {file for file in FILES if named.search(file.read_text(encoding="utf-8"))}

@@ -1,4 +1,4 @@
-"""Locks in Postgres: lock order, deadlocks, and writes that come too late. The test of PGL-04 is in test_sgl_several_schedulers.py."""
+"""Locks in Postgres: lock order, deadlocks, and writes that come too late. The test of PGL-04 is in test_several_schedulers.py."""
 
 from __future__ import annotations
 
