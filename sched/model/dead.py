@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
-from rota.sched.model.selection import Selection, one_line
+from rota.sched.model.selection import Selection, by_position, one_line
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -49,6 +49,7 @@ def mentions(text: str, reason: str | None, errors: str | None) -> bool:
     return text.lower() in f"{reason or ''} {errors or ''}".lower()
 
 
+@by_position("keys queue handler tenant error cause since until max_redrives limit sender portion after ready_from")
 @dataclass(frozen=True, slots=True)
 class DeadFilter(Selection):
     """Selects dead runs: those in `keys`, or all runs that match every other field. The oldest death comes first."""

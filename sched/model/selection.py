@@ -10,15 +10,18 @@ import json
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict, TypeVar
 
 from rota.sched.base.arguments import check_filled, check_storable, check_text, quoted
 from rota.sched.base.durations import utc
 from rota.sched.base.errors import UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Callable, Collection, Iterable
     from datetime import datetime
+
+S = TypeVar("S", bound="Selection")
 
 LONGEST = 1_000
 """The longest text of a filter, in characters."""
@@ -98,6 +101,25 @@ class Selection:
     def __post_init__(self) -> None:
         if self.cause is not None:
             object.__setattr__(self, "cause", one_line(self.cause))
+
+
+def by_position(order: str) -> Callable[[type[S]], type[S]]:
+    """Lets a subclass of Selection take the fields named in `order` by position, too. A new filter moves none of them."""
+    names = tuple(order.split())
+
+    def decorate(cls: Any) -> Any:
+        by_name = cls.__init__
+
+        @wraps(by_name)
+        def init(self: Selection, *values: Any, **named: Any) -> None:
+            if len(values) > len(names):
+                raise TypeError(f"{cls.__name__} takes at most {len(names)} positional arguments, not {len(values)}")
+            by_name(self, **dict(zip(names, values, strict=False)), **named)
+
+        cls.__init__, cls.__match_args__ = init, names  # type: ignore[misc]
+        return cls
+
+    return decorate
 
 
 class JobKeywords(TypedDict, total=False):

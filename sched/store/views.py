@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDict, get_args
 
 from rota.sched.model.dead import cause_of
-from rota.sched.model.selection import Selection
+from rota.sched.model.selection import Selection, by_position
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -136,6 +136,7 @@ class RunRow(TypedDict):
     late_result: NotRequired[Literal["pending", "lost"] | None]
 
 
+@by_position("queue handler tenant state job jobs tick args cause error since until day after recent limit")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Filter(Selection):
     """Selects the rows of a list, `limit` at most (None: all).
