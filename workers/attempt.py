@@ -46,8 +46,8 @@ class Bundle:
 
 
 @dataclass(eq=False, slots=True)
-class Job:
-    """A run with its delivery. `delivery` becomes None when the run has ended, or has another message."""
+class DeliveredRun:
+    """A run as the broker has delivered it. `delivery` becomes None when the run has ended, or has another message."""
 
     delivery: Delivery | None
     work: Work
@@ -78,7 +78,7 @@ class Attempt:
     progress, checkpoint: JSON text.
     """
 
-    job: Job
+    delivered: DeliveredRun
     run: Begun
     handler: Handler[..., Any]
     began: float
@@ -152,16 +152,16 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
 
 def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -> End:
     """Returns the end of a failed attempt, which does not count if the error is the fault of a service (see `End.hold`)."""
-    limit, hold = attempt.handler.limit, None
+    limit, pause = attempt.handler.limit, None
     if limit is not None and isinstance(error, RetryAfter):
-        hold = error.seconds if error.limit else None
+        pause = error.seconds if error.limit else None
     elif limit is not None and limit.breaker is not None and isinstance(error, limit.breaker.on):
-        hold = 0.0
-    if hold is None or end.kind == "cancelled":
+        pause = 0.0
+    if pause is None or end.kind == "cancelled":
         return end
     if attempt.run.failures < FORGIVEN:
-        end = end._replace(kind="snooze", seconds=hold or OUTAGE.delay(attempt.run.failures + 1, random))
-    return end._replace(hold=hold)
+        end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(attempt.run.failures + 1, random))
+    return end._replace(hold=pause)
 
 
 def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:

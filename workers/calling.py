@@ -122,5 +122,5 @@ class _NoForkLeaves:
 
 
 def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:
-    names = {"rota.run": ctx.idempotency_key, "rota.attempt": ctx.attempt, "rota.queue": attempt.job.queue}
+    names = {"rota.run": ctx.idempotency_key, "rota.attempt": ctx.attempt, "rota.queue": attempt.delivered.queue}
     return tracing.span(ctx.handler, attempt.policy.trace, names)

@@ -58,7 +58,7 @@ class RunContext:
     @property
     def cancelled(self) -> bool:
         late = time.monotonic() > self._limit
-        return self._attempt.cancelled or self._attempt.released or late or not self._trust.held
+        return self._attempt.cancelled or self._attempt.released or late or not self._trust.valid
 
     def transaction(self, *, raw: bool = False) -> Any:
         check_flags(raw=raw)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.protocol import Consumer, Publisher
     from rota.sched.member.stats import Stats
-    from rota.workers.attempt import Job
+    from rota.workers.attempt import DeliveredRun
 
 
 @dataclass(eq=False)
@@ -33,102 +33,106 @@ class Messages:
     stats: Stats
 
     def __post_init__(self) -> None:
-        self.deferring: set[Job] = set()
+        self.deferring: set[DeliveredRun] = set()
         """Runs whose new message is not confirmed yet."""
 
-    def holds(self, job: Job) -> bool:
+    def owns(self, delivered: DeliveredRun) -> bool:
         """Whether the delivery is still assigned to this worker. Otherwise the broker delivers the message again."""
-        return job.delivery is None or job.delivery.epoch == self.consumer.epoch
+        return delivered.delivery is None or delivered.delivery.epoch == self.consumer.epoch
 
-    def ack(self, job: Job) -> None:
+    def ack(self, delivered: DeliveredRun) -> None:
         """Acknowledges a message, because its run has ended or has another message. A bundle waits for its last run."""
-        delivery, job.delivery = job.delivery, None
+        delivery, delivered.delivery = delivered.delivery, None
         if delivery is None:
             return
-        if job.bundle is not None:
-            job.bundle.open -= 1
-            if job.bundle.open:
+        if delivered.bundle is not None:
+            delivered.bundle.open -= 1
+            if delivered.bundle.open:
                 return
         self.consumer.ack(delivery)
 
-    def reject(self, job: Job) -> None:
+    def reject(self, delivered: DeliveredRun) -> None:
         """Dead-letters the message of a dead run, unless other runs share it."""
-        if job.bundle is not None:
-            self.ack(job)
-        elif job.delivery is not None:
-            self.consumer.reject(job.delivery)
-            job.delivery = None
+        if delivered.bundle is not None:
+            self.ack(delivered)
+        elif delivered.delivery is not None:
+            self.consumer.reject(delivered.delivery)
+            delivered.delivery = None
 
-    def give_back(self, jobs: Sequence[Job]) -> None:
+    def give_back(self, runs: Sequence[DeliveredRun]) -> None:
         """Returns runs to their queues, where any worker finds them. A part of a bundle returns as single messages."""
-        leaving = Counter(job.bundle for job in jobs if job.delivery is not None)
-        for job in jobs:
-            if job.delivery is None:  # its copy would stay in the delay ladder for minutes
-                self.defer(job, 1)
-            elif job.bundle is None or leaving[job.bundle] == job.bundle.size:
-                self.consumer.nack(job.delivery)  # the consumer ignores repetitions
-            elif self.holds(job):
-                self.defer(job, None)
+        leaving = Counter(delivered.bundle for delivered in runs if delivered.delivery is not None)
+        for delivered in runs:
+            if delivered.delivery is None:  # its copy would stay in the delay ladder for minutes
+                self.defer(delivered, 1)
+            elif delivered.bundle is None or leaving[delivered.bundle] == delivered.bundle.size:
+                self.consumer.nack(delivered.delivery)  # the consumer ignores repetitions
+            elif self.owns(delivered):
+                self.defer(delivered, None)
 
-    def defer(self, job: Job, seconds: float | None) -> None:
+    def defer(self, delivered: DeliveredRun, seconds: float | None) -> None:
         """Publishes a new message for a run, and acknowledges the old one after the broker's confirm.
 
         The message waits in the delay ladder for `seconds`. With None, it goes straight to its queue.
         """
-        route = (JOBS, work_queue(job.queue)) if seconds is None else delay_route(min(seconds, MAX_DELAY), job.queue)
-        self.deferring.add(job)
-        message = Outgoing(*route, encode(job.work), str(job.work.dispatch))
-        self.publisher.publish(message, partial(self._deferred, job, seconds))
+        route = (
+            (JOBS, work_queue(delivered.queue))
+            if seconds is None
+            else delay_route(min(seconds, MAX_DELAY), delivered.queue)
+        )
+        self.deferring.add(delivered)
+        message = Outgoing(*route, encode(delivered.work), str(delivered.work.dispatch))
+        self.publisher.publish(message, partial(self._deferred, delivered, seconds))
 
-    def _deferred(self, job: Job, seconds: float | None, outcome: Publish) -> None:
-        if outcome is not Publish.CONFIRMED and self.holds(job):
+    def _deferred(self, delivered: DeliveredRun, seconds: float | None, outcome: Publish) -> None:
+        if outcome is not Publish.CONFIRMED and self.owns(delivered):
             self.stats.republished(outcome.value)
-            asyncio.get_running_loop().call_later(1.0, self.defer, job, seconds)
+            asyncio.get_running_loop().call_later(1.0, self.defer, delivered, seconds)
             return
-        self.deferring.discard(job)
+        self.deferring.discard(delivered)
         if outcome is Publish.CONFIRMED:
-            self.ack(job)
+            self.ack(delivered)
 
 
 class FairQueue:
     """Deliveries that wait for a slot. They leave first in, first out within a queue, and round robin between queues."""
 
     def __init__(self) -> None:
-        self._queues: defaultdict[str, deque[Job]] = defaultdict(deque)
+        self._queues: defaultdict[str, deque[DeliveredRun]] = defaultdict(deque)
         """The queue that was served longest ago comes first. Empty queues keep their place."""
 
     def __len__(self) -> int:
         return sum(map(len, self._queues.values()))
 
-    def put(self, job: Job) -> None:
-        self._queues[job.queue].append(job)
+    def put(self, delivered: DeliveredRun) -> None:
+        self._queues[delivered.queue].append(delivered)
 
-    def put_back(self, jobs: Iterable[Job]) -> None:
+    def put_back(self, runs: Iterable[DeliveredRun]) -> None:
         """Returns deliveries from `take` to the front of their queues."""
-        for job in reversed(list(jobs)):
-            self._queues[job.queue].appendleft(job)
+        for delivered in reversed(list(runs)):
+            self._queues[delivered.queue].appendleft(delivered)
 
-    def take(self, most: int) -> list[Job]:
+    def take(self, most: int) -> list[DeliveredRun]:
         """Removes and returns up to `most` deliveries, taken from all queues as evenly as possible."""
-        taken: list[Job] = []
-        while (room := most - len(taken)) and (names := [name for name, jobs in self._queues.items() if jobs]):
+        taken: list[DeliveredRun] = []
+        while (room := most - len(taken)) and (names := [name for name, runs in self._queues.items() if runs]):
             share = max(1, room // len(names))
             for name in names[:room]:
-                jobs = self._queues[name] = self._queues.pop(name)
-                taken += [jobs.popleft() for _ in range(min(share, len(jobs)))]
+                runs = self._queues[name] = self._queues.pop(name)
+                taken += [runs.popleft() for _ in range(min(share, len(runs)))]
         return taken
 
-    def drop(self, unwanted: Callable[[Job], bool]) -> list[Job]:
+    def drop(self, unwanted: Callable[[DeliveredRun], bool]) -> list[DeliveredRun]:
         """Removes and returns the unwanted deliveries."""
-        dropped: list[Job] = []
-        for name, jobs in self._queues.items():
+        dropped: list[DeliveredRun] = []
+        for name, runs in self._queues.items():
             kept = self._queues[name] = deque()
-            for job in jobs:
-                (dropped if unwanted(job) else kept).append(job)
+            for delivered in runs:
+                (dropped if unwanted(delivered) else kept).append(delivered)
         return dropped
 
-    def shorten(self, queue: str, keep: int) -> list[Job]:
+    def shorten(self, queue: str, keep: int) -> list[DeliveredRun]:
         """Removes and returns the runs of all but the first `keep` messages of a queue."""
-        messages = list(dict.fromkeys(job.bundle or id(job) for job in self._queues[queue]))
+        messages = list(dict.fromkeys(delivered.bundle or id(delivered) for delivered in self._queues[queue]))
         surplus = set(messages[keep:])
-        return self.drop(lambda job: (job.bundle or id(job)) in surplus) if surplus else []
+        return self.drop(lambda delivered: (delivered.bundle or id(delivered)) in surplus) if surplus else []

@@ -13,6 +13,8 @@ batch after the other. A task or a statement for each single run would cost most
 **A write that finds no row is never a reason to acknowledge a message** (rule 2 of docs/explanation/protocol.md). An earlier try may have
 succeeded although its answer was lost, and this message may be the only one that the run has. So the store returns the current
 state of such a run, and `_explain` decides about the message.
+
+`message_upkeep.py` takes care of messages that stay here for long, and `breaker_reports.py` reports the faults of services.
 """
 
 from __future__ import annotations
@@ -22,9 +24,9 @@ import json
 import logging
 import random
 import time
-from collections import Counter, defaultdict, deque
+from collections import Counter, deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, assert_never
 
 from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable
 from rota.sched.base.ids import RunKey
@@ -33,12 +35,13 @@ from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within
 from rota.sched.model.attempts import Begins, End
-from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.policy import NO_POLICY, Policy
-from rota.sched.model.request import REASON_LIMIT
 from rota.sched.model.run import entry
+from rota.sched.model.states import is_idle
 from rota.workers import failures
-from rota.workers.attempt import Attempt, Bundle, Job, after_lost_commit, judge
+from rota.workers.attempt import Attempt, Bundle, DeliveredRun, after_lost_commit, judge
+from rota.workers.breaker_reports import BreakerReports
+from rota.workers.message_upkeep import MessageUpkeep
 from rota.workers.messages import FairQueue, Messages
 
 if TYPE_CHECKING:
@@ -51,7 +54,6 @@ if TYPE_CHECKING:
     from rota.sched.member.settings import Settings
     from rota.sched.member.stats import Stats
     from rota.sched.model.attempts import Begun, Standing
-    from rota.sched.model.limits import LimitChange
     from rota.sched.model.metrics import Refusal
     from rota.sched.store.protocol import AsyncLink, Store
     from rota.workers.executor import Ended, Executor
@@ -97,6 +99,8 @@ class Pipeline:
         self.stirred = asyncio.Event()
         """Set when a run begins, ends, or has to wait for a slot. `Prefetch` clears it."""
         self._inbox = FairQueue()
+        self.upkeep = MessageUpkeep(self._inbox, self._messages, self.running.values(), self.settings.longest_hold)
+        self._breakers = BreakerReports(self.store, self.end_link, self.member)
         self._wake = asyncio.Event()
         self._beginning = asyncio.Lock()
         """Locked from a begin until its runs are in `running`."""
@@ -117,10 +121,6 @@ class Pipeline:
         """The attempts whose ends wait in the outbox for another transaction. They take no slot."""
         self._taken: deque[Begun] = deque(maxlen=BATCH)
         """The latest runs that the store has taken from this worker."""
-        self._outcomes: defaultdict[str, str] = defaultdict(str)
-        """The latest outcomes of each limit with a breaker, which the store does not know yet: 1 for a fault of the service."""
-        self._faults: dict[str, End] = {}
-        """The latest such fault of each limit."""
 
     # The two halves.
 
@@ -144,7 +144,7 @@ class Pipeline:
             await self._filled.wait()
             batch = self._outbox[:BATCH]
             try:
-                await self._report_faults()  # comes first, because the ends free slots
+                await self._breakers.send()  # comes first, because the ends free slots
                 refused = await self._write(batch)
             except Unreachable as error:  # some of the ends may have been stored anyway
                 log.warning("the ends of %s runs are waiting for the store: %s", len(batch), error)
@@ -174,23 +174,23 @@ class Pipeline:
         bundle = Bundle(len(runs), len(runs)) if len(runs) > 1 else None
         _average(self.bundle_size, queue, len(runs))
         for work in runs:
-            self._inbox.put(Job(delivery, work, RunKey(work.job_id, work.scheduled_for), queue, now, bundle))
+            self._inbox.put(DeliveredRun(delivery, work, RunKey(work.job_id, work.scheduled_for), queue, now, bundle))
         self._wake.set()
 
-    def put(self, job: Job) -> None:
+    def put(self, delivered: DeliveredRun) -> None:
         """Queues a message, so that its run can begin."""
-        self._inbox.put(job)
+        self._inbox.put(delivered)
         self._wake.set()
 
-    async def _next_batch(self) -> dict[RunKey, Job]:
+    async def _next_batch(self) -> dict[RunKey, DeliveredRun]:
         """Waits for messages and free slots."""
         while True:
-            batch: dict[RunKey, Job] = {}
-            for job in self._inbox.take(self.room()):
-                if job.key in batch:
-                    self._inbox.put(job)  # a duplicate message, which has to wait until the first one is settled
-                elif self._messages.holds(job):
-                    batch[job.key] = job
+            batch: dict[RunKey, DeliveredRun] = {}
+            for delivered in self._inbox.take(self.room()):
+                if delivered.key in batch:
+                    self._inbox.put(delivered)  # a duplicate message, which has to wait until the first one is settled
+                elif self._messages.owns(delivered):
+                    batch[delivered.key] = delivered
             if batch:
                 return batch
             if not (self.waiting and self.room()):
@@ -201,9 +201,9 @@ class Pipeline:
                 else:
                     await self._wake.wait()
 
-    async def _begin(self, batch: dict[RunKey, Job]) -> None:
+    async def _begin(self, batch: dict[RunKey, DeliveredRun]) -> None:
         """Begins a batch of runs and passes them to the executor. Settles the messages of runs that did not begin."""
-        refs = [(key, job.work.dispatch) for key, job in batch.items()]
+        refs = [(key, delivered.work.dispatch) for key, delivered in batch.items()]
         begin = self.store.begin(self.member, refs, self.handlers, self.settings.unknown_after)
         async with self._beginning:
             try:
@@ -218,14 +218,14 @@ class Pipeline:
         for key, standing in begins.refused.items():
             self._explain(batch[key], standing)
 
-    def _execute(self, batch: Mapping[RunKey, Job], begun: list[Begun]) -> None:
+    def _execute(self, batch: Mapping[RunKey, DeliveredRun], begun: list[Begun]) -> None:
         now = time.monotonic()
         attempts = [
             Attempt(batch[run.key], run, self.handlers[run.handler], now, _policy(run), checkpoint=run.checkpoint)
             for run in begun
         ]
         self.running.update({(run.key, run.fence): attempt for run, attempt in zip(begun, attempts, strict=True)})
-        self.begun.update(attempt.job.queue for attempt in attempts)
+        self.begun.update(attempt.delivered.queue for attempt in attempts)
         # The others have also waited for a retry, or for their limits.
         first = [run for run in begun if run.attempt == 1 and not (run.losses or run.limited)]
         self.stats.observe("schedule", [run.schedule_lag for run in first])
@@ -242,7 +242,7 @@ class Pipeline:
         now = time.monotonic()
         ended = [each for each in ended if not each[0].released]
         for attempt, value, error in ended:
-            _average(self.run_seconds, attempt.job.queue, attempt.took)
+            _average(self.run_seconds, attempt.delivered.queue, attempt.took)
             if isinstance(value, End):
                 end = value  # judged by the process of an isolated handler
             else:
@@ -251,7 +251,7 @@ class Pipeline:
             attempt.result = None
             if end.kind == "dead" and not attempt.dropped:
                 attempt.error = error
-            else:
+            elif error is not None:
                 failures.release(error)
             if attempt.dropped:
                 self._count_refused(attempt, end)
@@ -265,34 +265,8 @@ class Pipeline:
         self._outbox.append((attempt, end._replace(redispatch=True) if later else end))
         self._filled.set()
         limit = attempt.handler.limit
-        if limit is not None and end.kind != "release":
-            if limit.breaker is not None:
-                self._outcomes[limit.name] = (self._outcomes[limit.name] + "01"[end.hold is not None])[
-                    -limit.breaker.of :
-                ]
-            if end.hold is not None and end.hold >= (
-                self._faults[limit.name].hold or 0 if limit.name in self._faults else 0
-            ):
-                self._faults[limit.name] = end
-
-    async def _report_faults(self) -> None:
-        """Tells the store which services do not work, so that it can pause their limits."""
-        faults, self._faults = self._faults, {}
-        while faults:
-            name, end = next(iter(faults.items()))
-            error, who = json.loads(end.error or "{}"), f"worker {self.member}"
-            why = f"{error.get('type')}: {error.get('message')}"[:REASON_LIMIT]
-            change: LimitChange = PauseLimit(name, end.hold, who, why, extend=True)
-            if not end.hold:
-                change = ReportOutcomes(name, self._outcomes.pop(name, ""), who, why)
-            try:
-                await self.end_link.run(self.store.limits(change))
-            except Unreachable:
-                self._faults = {**faults, **self._faults}
-                raise
-            except RotaError as error_:  # another version of the app may have removed the limit
-                log.warning("cannot pause limit %s: %s", name, error_)
-            del faults[name]
+        if limit is not None and (limit.breaker is not None or end.hold is not None):
+            self._breakers.record(limit, end)
 
     async def _write(self, batch: list[tuple[Attempt, End]]) -> Mapping[RunKey, Standing]:
         """Stores a batch of ends. Returns the runs whose end the store has rejected, with their current state.
@@ -327,32 +301,37 @@ class Pipeline:
             kinds[end.kind] += 1
             self._free_slot(attempt)
             if end.kind == "release":
-                self._messages.give_back([attempt.job])
+                self._messages.give_back([attempt.delivered])
             elif end.kind in {"retry", "snooze"} and not end.redispatch:
-                self._messages.defer(attempt.job, end.seconds)
+                self._messages.defer(attempt.delivered, end.seconds)
             elif end.kind == "dead":
-                self._messages.reject(attempt.job)
+                self._messages.reject(attempt.delivered)
             else:
-                self._messages.ack(attempt.job)
+                self._messages.ack(attempt.delivered)
         kinds["succeeded"] += kinds.pop("completed", 0)
         for kind, number in kinds.items():
             self.stats.ended(kind, number)
 
     # Rejected writes.
 
-    def _explain(self, job: Job, standing: Standing) -> None:
+    def _explain(self, delivered: DeliveredRun, standing: Standing) -> None:
         """Settles the message of a run that did not begin or end.
 
         This depends on the run's state, because it may be its only message.
         """
-        if standing.owner == self.member and (job.key, standing.fence) not in self.running:
-            self._doubt([job.key])  # the store assigned the run to this worker, but the answer was lost
-        if standing.state is None or standing.dispatch != job.work.dispatch:
-            self._messages.ack(job)
-        elif standing.state == "waiting" and not (standing.seconds or standing.locked):
-            self.put(job)
-        else:
-            self._messages.defer(job, max(1.0, standing.seconds))
+        if standing.owner == self.member and (delivered.key, standing.fence) not in self.running:
+            self._doubt([delivered.key])  # the store assigned the run to this worker, but the answer was lost
+        match standing.state:
+            case None:
+                self._messages.ack(delivered)
+            case _ if standing.dispatch != delivered.work.dispatch:  # the run has a newer message
+                self._messages.ack(delivered)
+            case "waiting" if not (standing.seconds or standing.locked):
+                self.put(delivered)
+            case "waiting" | "running" | "retrying" | "held":
+                self._messages.defer(delivered, max(1.0, standing.seconds))
+            case _:
+                assert_never(standing.state)
 
     def _refused(self, attempt: Attempt, end: End, standing: Standing) -> None:
         """Handles a rejected end: the run has another fence by now, it is locked, or a user has requested a cancel."""
@@ -374,7 +353,7 @@ class Pipeline:
             self.stats.ended("succeeded" if attempt.committing else end.kind)
         else:
             self._count_refused(attempt, end)
-        self._explain(attempt.job, standing)
+        self._explain(attempt.delivered, standing)
 
     def _count_refused(self, attempt: Attempt, end: End) -> None:
         if attempt.completed:
@@ -392,7 +371,7 @@ class Pipeline:
         for death in begins.deaths:
             log.error("run %s is dead: %s", death.key, death.reason)
             self.stats.ended("dead")
-        idle = [run.handler for run in begins.refused.values() if run.state in {"waiting", "retrying"}]
+        idle = [run.handler for run in begins.refused.values() if run.state and is_idle(run.state)]
         missing = {name for name in idle if name not in self.handlers}
         for name in missing - self.unknown:
             log.error("no handler %r in this app: its runs wait for a worker that has it", name)
@@ -402,7 +381,7 @@ class Pipeline:
 
     def room(self) -> int:
         """The number of runs that may begin now."""
-        if not (self.open and self.trust.held):
+        if not (self.open and self.trust.valid):
             return 0
         now = time.monotonic()
         while self._short and self._short[0] < now - 0.1:
@@ -424,9 +403,9 @@ class Pipeline:
 
     def full(self, seconds: float) -> bool:
         """Whether all slots are busy, and no run has begun or ended for this many seconds."""
-        return self.trust.held and not self.room() and time.monotonic() - self._moved >= seconds
+        return self.trust.valid and not self.room() and time.monotonic() - self._moved >= seconds
 
-    # Upkeep, called by the worker now and then.
+    # State, comparisons and the end of a membership. The worker calls these now and then.
 
     @property
     def waiting(self) -> int:
@@ -485,40 +464,6 @@ class Pipeline:
             attempt.cancelled = True
             self.executor.abandon(attempt)
 
-    def replace_old_messages(self) -> None:
-        """Replaces the messages of long runs by copies in the delay ladder, because the broker limits the time without an ack.
-
-        Messages that have waited for a slot for this time return to their queues.
-        """
-        longest = self.settings.longest_hold
-        before = time.monotonic() - 0.75 * longest  # the rest is enough until the next call
-        self._messages.give_back(self._inbox.drop(lambda job: job.arrived < before))
-        for job in [attempt.job for attempt in self.running.values()]:
-            if job.delivery is not None and job.arrived < before and self._messages.holds(job):
-                log.info("run %s is still running: replacing its message by a copy in the delay ladder", job.key)
-                job.arrived = time.monotonic()
-                self._messages.defer(job, longest)
-
-    def return_waiting(self, queue: str | None = None, keep: int = 0) -> None:
-        """Returns the waiting messages of a queue to the broker, except the first `keep`. Without a queue, returns all."""
-        jobs = self._inbox.shorten(queue, keep) if queue else self._inbox.drop(lambda _: True)
-        if queue and not self._can_publish:  # a part of a bundle cannot leave now, but it can still run here
-            self._inbox.put_back(job for job in jobs if job.bundle)
-            jobs = [job for job in jobs if not job.bundle]
-        self._messages.give_back(jobs)
-
-    def unpack(self, seconds: float) -> None:
-        """Publishes bundled runs one by one if they have waited here for this long, so that other workers can share them."""
-        before = time.monotonic() - seconds
-        if self._can_publish:
-            for job in self._inbox.drop(lambda job: job.bundle is not None and job.arrived <= before):
-                if self._messages.holds(job):
-                    self._messages.defer(job, None)
-
-    @property
-    def _can_publish(self) -> bool:
-        return self.publisher.up and not self.publisher.blocked
-
     def return_unstarted(self) -> None:
         """Hands back runs that have begun in the store, but are still waiting for a thread."""
         self.release(self.executor.unstarted())
@@ -536,12 +481,12 @@ class Pipeline:
     def drop(self) -> None:
         """Ends the membership. Its messages and runs now belong to other workers."""
         self.open = False
-        self.return_waiting()
+        self.upkeep.return_waiting()
         for attempt in self.running.values():
             attempt.dropped = True
             self.executor.abandon(attempt)
-            if attempt.job.delivery is not None:
-                self._messages.give_back([attempt.job])
+            if attempt.delivered.delivery is not None:
+                self._messages.give_back([attempt.delivered])
         self.executor.unstarted()
         self.executor.close()
 

@@ -61,7 +61,7 @@ class Prefetch:
 
     def __post_init__(self) -> None:
         self.least = self.settings.prefetch or max(16, 2 * self.settings.concurrency)
-        self._held: dict[str, int] = {}
+        self._current: dict[str, int] = {}
         """The current prefetch of each consumed queue."""
         self._begun: Counter[str] = Counter()
         self._then = time.monotonic()
@@ -70,42 +70,42 @@ class Prefetch:
         """Adapts the prefetch until it is cancelled."""
         while True:
             full = self.pipeline.full(0.5)
-            if not self.trust.held:
+            if not self.trust.valid:
                 await self._stop()
-            elif self._held:
+            elif self._current:
                 await self._adapt(full=full)
             else:
                 await self._start()
             await asyncio.sleep(0.1)
             if full or not self.pipeline.waiting:
-                settled = self.pipeline.idle and set(self._held.values()) == {self.least}
+                settled = self.pipeline.idle and set(self._current.values()) == {self.least}
                 await set_within(self.pipeline.stirred, min(10.0 if settled else 2.0, max(0.0, self.trust.left)))
                 self.pipeline.stirred.clear()
 
     async def _start(self) -> None:
         for queue in self.queues:
-            self._held[queue] = self.least
+            self._current[queue] = self.least
             await self.consumer.consume(work_queue(queue), self.least, self.pipeline.receive)
 
     async def _stop(self) -> None:
         """Stops consuming and returns all waiting messages, so that other workers can run them."""
-        if self._held or self.pipeline.waiting:
+        if self._current or self.pipeline.waiting:
             log.warning("the lease has expired: returning %s messages", self.pipeline.waiting)
-            self._held.clear()
+            self._current.clear()
             await self.consumer.cancel()
-            self.pipeline.return_waiting()
+            self.pipeline.upkeep.return_waiting()
 
     async def _adapt(self, *, full: bool) -> None:
-        self.pipeline.unpack(0.0 if full else UNPACK_SECONDS)
+        self.pipeline.upkeep.unpack(0.0 if full else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
-        for queue, held in self._held.items():
+        for queue, current in self._current.items():
             rate = (begun[queue] - self._begun[queue]) / max(0.001, now - self._then)
             size = self.pipeline.bundle_size.get(queue, 1.0)
-            next_ = 1 if full else self.settings.prefetch or wanted(held, self.least, rate, size)
-            if next_ != held:
-                self._held[queue] = next_
+            next_ = 1 if full else self.settings.prefetch or wanted(current, self.least, rate, size)
+            if next_ != current:
+                self._current[queue] = next_
                 await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)
-            self.pipeline.return_waiting(queue, keep=0 if full else next_)
+            self.pipeline.upkeep.return_waiting(queue, keep=0 if full else next_)
         if full:
             self.pipeline.return_unstarted()
         self._begun, self._then = begun, now

@@ -298,7 +298,7 @@ class Worker:
 
     async def _guard(self, pipeline: Pipeline) -> None:
         """Settles old messages before the broker takes them back, and checks that the broker still knows this consumer."""
-        pipeline.replace_old_messages()
+        pipeline.upkeep.replace_old_messages()
         try:
             await self._consumer.check()
         except Unreachable as error:
@@ -313,7 +313,7 @@ class Worker:
         rest = min(3.0, self._settings.drain_timeout / 2)  # reserved for handing back runs
         pipeline.open = False
         await self._consumer.cancel()
-        pipeline.return_waiting()
+        pipeline.upkeep.return_waiting()
         pipeline.return_unstarted()
         await until(lambda: pipeline.idle, self._settings.drain_timeout - rest)
         for attempt in list(pipeline.running.values()):
@@ -327,7 +327,7 @@ class Worker:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
         stuck = [attempt.handler.is_async for attempt in pipeline.executor.stuck.copy()]
         problems = {
-            "lease": not trust.held,
+            "lease": not trust.valid,
             "broker": not (self._consumer.up and self._publisher.up),
             "foreign_vhost": self._publisher.foreign,
             "broker_blocked": self._publisher.blocked,

@@ -159,8 +159,8 @@ class Sessions:
         try:
             if (by_with and failed) or not self._is_mine(session):
                 return
-            if (not by_with or self._rolls_back[session]) and (held := _unflushed(session)):
-                self._doubt = f"a session was closed with changes of a {type(held[0]).__name__} that it had not written: {_DECIDE}"
+            if (not by_with or self._rolls_back[session]) and (changed := _unflushed(session)):
+                self._doubt = f"a session was closed with changes of a {type(changed[0]).__name__} that it had not written: {_DECIDE}"
             elif failed and self._work[session].wrote and session.is_active:
                 self._doubt = f"a session was closed during an error, with writes that it had not committed: {_DECIDE}"
             elif not (self._rolls_back[session] or (failed and not session.is_active)):

@@ -45,7 +45,7 @@ from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
 from rota.workers import failures, loops
-from rota.workers.attempt import Attempt, Job, judge
+from rota.workers.attempt import Attempt, DeliveredRun, judge
 from rota.workers.calling import Origin
 from rota.workers.context import RunContext
 from rota.workers.pools import Pools
@@ -91,7 +91,7 @@ class Ran:
 class _Trust:
     """A lease that never expires."""
 
-    held = True
+    valid = True
 
 
 @contextmanager
@@ -246,10 +246,10 @@ class Sandbox:
             self._do(begin)
 
     def _attempt(self, begun: Begun, dispatch: Dispatch) -> Attempt:
-        job = Job(None, Work(*begun.key, dispatch.dispatch), begun.key, dispatch.queue, 0.0)
+        delivered = DeliveredRun(None, Work(*begun.key, dispatch.dispatch), begun.key, dispatch.queue, 0.0)
         policy = Policy.from_json(json.loads(begun.policy)) if begun.policy else NO_POLICY
         handler = self.app.handlers[begun.handler]
-        return Attempt(job, begun, handler, time.monotonic(), policy, checkpoint=begun.checkpoint)
+        return Attempt(delivered, begun, handler, time.monotonic(), policy, checkpoint=begun.checkpoint)
 
     def _call(self, attempt: Attempt) -> tuple[Any, BaseException | None]:
         """Calls a handler with a copy of the context variables of the test and of the worker's hooks."""

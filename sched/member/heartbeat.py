@@ -79,7 +79,7 @@ class Trust:
         self._until = sent + self._seconds
 
     @property
-    def held(self) -> bool:
+    def valid(self) -> bool:
         """Whether the lease is valid. If not, the member must not begin or publish anything until the next heartbeat succeeds."""
         return self.left > 0
 
@@ -170,7 +170,7 @@ class Heartbeat(threading.Thread):
             figures = {**figures, "degraded": [*figures.get("degraded", ()), "stuck_loop"]}
         if self._bare:
             figures, self._bare = {}, False
-        sent, self._in_time = now(), self._in_time or self._trust.held
+        sent, self._in_time = now(), self._in_time or self._trust.valid
         at = self._link.run(self._store.beat(self._member, figures, watermark))
         if at is None:
             return False
@@ -183,7 +183,7 @@ class Heartbeat(threading.Thread):
     @property
     def cut_off(self) -> bool:
         """Whether the lease has expired although this process sent its heartbeats in time. So it lacked a connection."""
-        return self._in_time and not self._trust.held
+        return self._in_time and not self._trust.valid
 
     def _watch_clocks(self, at: str, sent: float) -> None:
         """Logs jumps of the store's clock and of this host's clock.

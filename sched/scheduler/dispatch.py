@@ -95,7 +95,7 @@ class Dispatcher:
     @property
     def room(self) -> int:
         """The number of runs that may be claimed now."""
-        if not self._publisher.up or self._publisher.blocked or not self._trust.held:
+        if not self._publisher.up or self._publisher.blocked or not self._trust.valid:
             return 0
         return max(0, self._window - self.unconfirmed)
 
@@ -177,7 +177,7 @@ class Dispatcher:
                 self._publish(number)
 
     def _publish(self, number: int) -> None:
-        if not self._trust.held:  # another scheduler may have it now; otherwise it waits for the next heartbeat
+        if not self._trust.valid:  # another scheduler may have it now; otherwise it waits for the next heartbeat
             self._later(number)
             return
         runs = self.outstanding[number]

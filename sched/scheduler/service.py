@@ -291,7 +291,7 @@ class Scheduler:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
         dispatcher = self._dispatcher
         problems = {
-            "lease": not trust.held,
+            "lease": not trust.valid,
             "broker": not self._publisher.up,
             "foreign_vhost": self._publisher.foreign,
             "broker_blocked": self._publisher.blocked,

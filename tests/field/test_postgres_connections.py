@@ -62,7 +62,7 @@ COMMITS = {
 def test_pgc_06_a_commit_whose_answer_is_lost_has_one_effect(store_url, broker_url, tmp_path):
     """Without UNDO_REPEATED (sched/store/postgres/jobs/submit.py), a job runs twice. Some run never ends without `adopt` in LOST
     (sched/store/postgres/upkeep/sweep.py), `redispatch=True` in `compare` (sched/store/postgres/jobs/begin_and_end.py), or
-    `self._explain(attempt.job, standing)` (workers/pipeline.py).
+    `self._explain(attempt.delivered, standing)` (workers/pipeline.py).
     """
     with LostCommits(store_url, COMMITS, 2) as relay, fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.env["ROTA_STORE"] = relay.url

@@ -19,7 +19,7 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
 from rota.workers import isolated
-from rota.workers.attempt import Attempt, Job, judge
+from rota.workers.attempt import Attempt, DeliveredRun, judge
 from rota.workers.isolated import CannotStart, Isolated, ProcessDied
 
 from tests.conftest import BOUND
@@ -47,7 +47,7 @@ async def pool(store=NOWHERE, app="isolated_app:app", size=2):
 def attempt_of(name, /, begun=None, timeout=None, **args):
     run = begun or Begun(KEY, 7, name, "", None, 1, 0, 0, 0.0, 0.0)
     return Attempt(
-        Job(None, None, run.key, "isolated", 0.0),
+        DeliveredRun(None, None, run.key, "isolated", 0.0),
         run._replace(args=json.dumps(args)),
         isolated_app.app.handlers[name],
         time.monotonic(),

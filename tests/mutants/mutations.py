@@ -27,6 +27,7 @@ CHANGES = "sched/store/common/changes.py"
 EDIT = "sched/timing/edit.py"
 SHARED = "sched/store/postgres/fragments.py"
 PIPELINE = "workers/pipeline.py"
+MESSAGE_UPKEEP = "workers/message_upkeep.py"
 MESSAGES = "workers/messages.py"
 EVENTS = "sched/gateway/events.py"
 LANES = "sched/store/postgres/jobs/lanes.py"
@@ -137,13 +138,23 @@ MUTATIONS = (
     Mutation(
         "refused-is-acked",
         2,
-        (Edit(PIPELINE, "        self._explain(attempt.job, standing)", "        self._messages.ack(attempt.job)"),),
+        (
+            Edit(
+                PIPELINE,
+                "        self._explain(attempt.delivered, standing)",
+                "        self._messages.ack(attempt.delivered)",
+            ),
+        ),
         (UNIT_PIPELINE + "test_a_refused_end_defers_the_message_if_its_run_is_alive",),
     ),
     Mutation(
         "deferral-of-live-runs-is-acked",
         2,
-        (Edit(PIPELINE, "self._messages.defer(job, max(1.0, standing.seconds))", "self._messages.ack(job)"),),
+        (
+            Edit(
+                PIPELINE, "self._messages.defer(delivered, max(1.0, standing.seconds))", "self._messages.ack(delivered)"
+            ),
+        ),
         (UNIT_PIPELINE + "test_a_refused_end_defers_the_message_if_its_run_is_alive",),
     ),
     Mutation(
@@ -295,8 +306,8 @@ MUTATIONS = (
         (
             Edit(
                 MESSAGES,
-                "        self.deferring.add(job)\n",
-                "        self.deferring.add(job)\n        self.ack(job)\n",
+                "        self.deferring.add(delivered)\n",
+                "        self.deferring.add(delivered)\n        self.ack(delivered)\n",
             ),
         ),
         (UNIT_PIPELINE + "test_a_retry_is_acknowledged_when_its_delayed_message_is_confirmed",),
@@ -305,7 +316,7 @@ MUTATIONS = (
         "returned-deferral-is-acked",
         9,
         (
-            Edit(MESSAGES, "if outcome is not Publish.CONFIRMED and self.holds(job):", "if False:"),
+            Edit(MESSAGES, "if outcome is not Publish.CONFIRMED and self.owns(delivered):", "if False:"),
             Edit(MESSAGES, "if outcome is Publish.CONFIRMED:", "if True:"),
         ),
         (UNIT_PIPELINE + "test_an_unconfirmed_deferral_does_not_acknowledge_the_message",),
@@ -316,8 +327,8 @@ MUTATIONS = (
         (
             Edit(
                 MESSAGES,
-                "delivery, job.delivery = job.delivery, None",
-                "delivery = job.delivery",
+                "delivery, delivered.delivery = delivered.delivery, None",
+                "delivery = delivered.delivery",
             ),
         ),
         (UNIT_PIPELINE + "test_a_run_released_after_its_message_was_replaced_is_published_again_at_once",),
@@ -326,7 +337,7 @@ MUTATIONS = (
     Mutation(
         "bundle-acked-with-its-first-run",
         0,
-        (Edit(MESSAGES, "            if job.bundle.open:\n", "            if False:\n"),),
+        (Edit(MESSAGES, "            if delivered.bundle.open:\n", "            if False:\n"),),
         (UNIT_BUNDLES + "test_a_bundle_is_acknowledged_when_its_last_run_has_ended",),
     ),
     Mutation(
@@ -335,8 +346,8 @@ MUTATIONS = (
         (
             Edit(
                 MESSAGES,
-                "        if job.bundle is not None:\n            self.ack(job)",
-                "        if False:\n            self.ack(job)",
+                "        if delivered.bundle is not None:\n            self.ack(delivered)",
+                "        if False:\n            self.ack(delivered)",
             ),
         ),
         (UNIT_BUNDLES + "test_a_bundle_is_acknowledged_when_its_last_run_has_ended",),
@@ -344,19 +355,19 @@ MUTATIONS = (
     Mutation(
         "part-returns-the-whole-bundle",
         0,
-        (Edit(MESSAGES, "leaving[job.bundle] == job.bundle.size", "True"),),
+        (Edit(MESSAGES, "leaving[delivered.bundle] == delivered.bundle.size", "True"),),
         (UNIT_BUNDLES + "test_a_run_that_continues_leaves_its_bundle_with_a_confirmed_message",),
     ),
     Mutation(
         "bundles-are-never-unpacked",
         0,
-        (Edit(PIPELINE, "job.bundle is not None and job.arrived <= before", "False"),),
+        (Edit(MESSAGE_UPKEEP, "delivered.bundle is not None and delivered.arrived <= before", "False"),),
         (UNIT_BUNDLES + "test_runs_that_wait_too_long_return_as_single_messages",),
     ),
     Mutation(
         "unpacks-during-an-alarm",
         0,
-        (Edit(PIPELINE, "self.publisher.up and not self.publisher.blocked", "True"),),
+        (Edit(MESSAGE_UPKEEP, "publisher.up and not publisher.blocked", "True"),),
         (UNIT_BUNDLES + "test_bundled_runs_stay_while_the_broker_blocks_publishers",),
     ),
     Mutation(
@@ -400,13 +411,13 @@ MUTATIONS = (
     Mutation(
         "claims-without-a-lease",
         0,
-        (Edit(DISPATCH, "self._publisher.blocked or not self._trust.held", "self._publisher.blocked"),),
+        (Edit(DISPATCH, "self._publisher.blocked or not self._trust.valid", "self._publisher.blocked"),),
         (UNIT_DISPATCH + "test_a_scheduler_without_a_valid_lease_claims_and_publishes_nothing",),
     ),
     Mutation(
         "publishes-without-a-lease",
         0,
-        (Edit(DISPATCH, "        if not self._trust.held:", "        if False:"),),
+        (Edit(DISPATCH, "        if not self._trust.valid:", "        if False:"),),
         (UNIT_DISPATCH + "test_a_scheduler_without_a_valid_lease_claims_and_publishes_nothing",),
     ),
     # Rule 10: dispatch numbers, fences and heartbeats.

@@ -87,7 +87,7 @@ async def watching(house: Any, store_url: str) -> AsyncIterator[Watch]:
     link = house.store.async_link("test")
     member = await link.run(house.store.join(NewMember("scheduler", "h", 1, "0")))
     dispatcher = Dispatcher(
-        house.store, link, watch, member, SimpleNamespace(held=True), Depths(1000), Stats(), batch=500, window=2000
+        house.store, link, watch, member, SimpleNamespace(valid=True), Depths(1000), Stats(), batch=500, window=2000
     )
     listening = house.store.listen(dispatcher.wake.set, lambda _: None)
     tasks = [asyncio.ensure_future(listening), asyncio.ensure_future(dispatcher.run(PATIENCE))]

@@ -12,7 +12,7 @@ from rota import App
 from rota.sched.base.errors import Refused, Superseded, Unreachable
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.model.request import JSON_LIMIT
-from rota.workers.attempt import Attempt, Job, judge
+from rota.workers.attempt import Attempt, DeliveredRun, judge
 from rota.workers.context import RunContext
 from rota.workers.pools import Pools
 from sqlalchemy.ext.asyncio import AsyncConnection
@@ -32,7 +32,7 @@ async def context(house):
     """The context and attempt of a run that has begun."""
     house.sql("create table effect (key text)")
     *_, begun = house.started()
-    job = Job(None, None, begun.key, "mail", 0.0)
+    job = DeliveredRun(None, None, begun.key, "mail", 0.0)
     attempt = Attempt(job, begun._replace(args='{"n": 1}'), send, 0.0)
     trust = Trust(15)
     trust.renewed(now())
@@ -232,4 +232,4 @@ async def test_all_attempts_of_a_run_have_the_same_idempotency_key(house):
     async with context(house) as (ctx, attempt):
         key = ctx.idempotency_key
         attempt.run = attempt.run._replace(attempt=2, fence=attempt.run.fence + 1)
-        assert ctx.idempotency_key == key == str(attempt.job.key)
+        assert ctx.idempotency_key == key == str(attempt.delivered.key)

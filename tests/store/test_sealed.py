@@ -16,7 +16,7 @@ from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.store.postgres.connections.ending_commands import ending
-from rota.workers.attempt import Attempt, Job, judge
+from rota.workers.attempt import Attempt, DeliveredRun, judge
 from rota.workers.context import RunContext
 from rota.workers.pools import Pools
 from sqlalchemy.exc import IntegrityError
@@ -55,7 +55,7 @@ class Handler:
 
     def begin(self):
         *_, begun = self.place.house.started()
-        attempt = Attempt(Job(None, None, begun.key, "mail", 0.0), begun, send, 0.0)
+        attempt = Attempt(DeliveredRun(None, None, begun.key, "mail", 0.0), begun, send, 0.0)
         trust = Trust(15)
         trust.renewed(now())
         return RunContext(attempt, self.pools, trust), attempt

@@ -19,7 +19,7 @@ from rota.sched.handlers.app import Handler
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.testing import Sandbox
-from rota.workers.attempt import Attempt, Job, judge
+from rota.workers.attempt import Attempt, DeliveredRun, judge
 from typing_extensions import TypedDict
 
 from tests.store.conftest import PostgresTestbed
@@ -35,7 +35,9 @@ class Stack:
 
     def run_due(self):
         for begun in self._house.begin(self._worker, *self._house.claim(self._scheduler)):
-            attempt = Attempt(Job(None, None, begun.key, "mail", 0.0), begun, self.app.handlers[begun.handler], 0.0)
+            attempt = Attempt(
+                DeliveredRun(None, None, begun.key, "mail", 0.0), begun, self.app.handlers[begun.handler], 0.0
+            )
             try:
                 value, error = attempt.handler.invoke(None, attempt.arguments()), None
             except NoRetry as raised:

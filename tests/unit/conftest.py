@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.broker.work import Work
 from rota.sched.model.attempts import Begun
-from rota.workers.attempt import Attempt, Job
+from rota.workers.attempt import Attempt, DeliveredRun
 
 if TYPE_CHECKING:
     from rota.sched.broker.messages import Publish
@@ -89,5 +89,5 @@ def a_begun_run(key=None, fence=2, attempt=1, losses=0, **more):
 def a_delivered_attempt(**more):
     """An attempt whose message is not settled yet."""
     run = a_begun_run(**more)
-    job = Job(SimpleNamespace(epoch=1, tag=1), Work(*run.key, 1), run.key, "mail", 0.0)
+    job = DeliveredRun(SimpleNamespace(epoch=1, tag=1), Work(*run.key, 1), run.key, "mail", 0.0)
     return Attempt(job, run, SimpleNamespace(name="work", limit=None), 0.0)

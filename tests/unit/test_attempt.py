@@ -13,7 +13,7 @@ from rota.sched.handlers.app import App, Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
 from rota.sched.model.request import JSON_LIMIT
-from rota.workers.attempt import Attempt, Job, describe, judge
+from rota.workers.attempt import Attempt, DeliveredRun, describe, judge
 
 TICK = "2026-01-01T00:00:00.000000Z"
 app = App("tests")
@@ -25,7 +25,7 @@ def work() -> None: ...
 
 def an_attempt(number=1, age=0.0, **more):
     run = Begun(RunKey(new_job_id(), TICK), 1, "work", "{}", None, number, 0, 0, age, 0.0)
-    return Attempt(Job(None, None, run.key, "tests", 0.0), run, work, 0.0, **more)
+    return Attempt(DeliveredRun(None, None, run.key, "tests", 0.0), run, work, 0.0, **more)
 
 
 def raised(error):

@@ -21,7 +21,7 @@ from tests.unit.conftest import TICK, AnyStore, ScriptedLink, SilentPublisher
 from tests.waiting import until_async
 
 DUE = datetime(2026, 1, 1, tzinfo=UTC)
-HELD = SimpleNamespace(held=True)
+VALID = SimpleNamespace(valid=True)
 """A valid lease."""
 
 
@@ -30,7 +30,7 @@ def dispatched(number):
 
 
 def a_dispatcher(link, publisher):
-    return Dispatcher(AnyStore(), link, publisher, 1, HELD, Depths(1), Stats(), batch=10, window=10)
+    return Dispatcher(AnyStore(), link, publisher, 1, VALID, Depths(1), Stats(), batch=10, window=10)
 
 
 def answer(*numbers, firing=False):
@@ -84,7 +84,7 @@ def degraded(dispatcher):
         _depths=Depths(1),
         _stats=dispatcher._stats,
     )
-    return Scheduler._figures(service, HELD)["degraded"]
+    return Scheduler._figures(service, VALID)["degraded"]
 
 
 @pytest.mark.parametrize(
@@ -152,12 +152,12 @@ async def test_a_drain_publishes_the_runs_whose_dispatch_was_cancelled():
 async def test_a_scheduler_without_a_valid_lease_claims_and_publishes_nothing():
     dispatcher, publisher = await claimed(5)
     publisher.answer(Publish.UNKNOWN)
-    dispatcher._trust = SimpleNamespace(held=False)
+    dispatcher._trust = SimpleNamespace(valid=False)
     assert dispatcher.room == 0
     dispatcher.publish_again()
     await dispatcher.round()
     assert len(publisher.published) == 1
-    dispatcher._trust = HELD
+    dispatcher._trust = VALID
     dispatcher.publish_again()
     await dispatcher.round()
     assert len(publisher.published) == 2
@@ -205,7 +205,7 @@ async def test_a_round_that_hangs_ends_the_membership():
 async def test_a_scheduler_that_cannot_publish_claims_nothing(obstacle):
     dispatcher, publisher = await claimed(5)
     publisher.blocked = obstacle == "blocked"
-    dispatcher._trust = SimpleNamespace(held=obstacle != "lease")
+    dispatcher._trust = SimpleNamespace(valid=obstacle != "lease")
     dispatcher._window = 1 if obstacle == "window" else 10
     dispatcher._link = None
     assert (await dispatcher.round())[0] == 0

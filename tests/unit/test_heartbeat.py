@@ -53,12 +53,12 @@ def a_heartbeat(trust, stats, beat):
 
 def test_a_lease_is_trusted_from_its_first_renewal_until_shortly_before_its_end(clock):
     trust = Trust(10)
-    assert not trust.held
+    assert not trust.valid
     trust.renewed(clock.at)
     clock.at += 8.9
-    assert trust.held
+    assert trust.valid
     clock.at += 0.2
-    assert not trust.held
+    assert not trust.valid
 
 
 async def test_a_lease_starts_when_its_renewal_is_sent(clock):
@@ -66,14 +66,14 @@ async def test_a_lease_starts_when_its_renewal_is_sent(clock):
     member, trust = await join(AnyStore(), ScriptedLink(join=slow_answer(clock, 5, 7)), "worker", 10)
     assert member == 7
     clock.at += 4.1
-    assert not trust.held
+    assert not trust.valid
 
     heartbeat = a_heartbeat(trust, Stats(), slow_answer(clock, 5, "2026-11-30"))
     assert heartbeat.beat()
     clock.at += 3.9
-    assert trust.held
+    assert trust.valid
     clock.at += 0.2
-    assert not trust.held
+    assert not trust.valid
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ async def test_a_failed_heartbeat_does_not_renew_the_lease(clock):
     with pytest.raises(Unreachable):
         heartbeat.beat()
     clock.at += 2
-    assert not trust.held
+    assert not trust.valid
 
 
 async def test_the_heartbeat_of_a_member_that_was_declared_dead_stops_and_is_counted():

@@ -12,6 +12,7 @@ from rota.sched.handlers.app import Handler
 from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Begins, Standing
+from rota.workers import message_upkeep
 from rota.workers import pipeline as module
 from rota.workers.pipeline import DOUBT_SECONDS, Pipeline
 
@@ -32,14 +33,14 @@ class Bench:
 
     def __init__(self, settle=None, **options):
         self.attempt = a_delivered_attempt(**options)
-        self.job = self.attempt.job
+        self.delivered = self.attempt.delivered
         self.publisher, self.consumer, self.stats = SilentPublisher(), RecordingConsumer(), Stats()
         self.submitted, self.abandoned = [], []
         self.link = ScriptedLink(settle={} if settle is None else settle)
         executor = SimpleNamespace(
             submit=self.submitted.extend, abandon=self.abandoned.append, unstarted=list, close=lambda: None
         )
-        self.trust = SimpleNamespace(held=True)
+        self.trust = SimpleNamespace(valid=True)
         self.pipeline = Pipeline(
             AnyStore(),
             self.link,
@@ -57,7 +58,7 @@ class Bench:
     async def begin(self, answer):
         """Begins one batch. The store gives this answer."""
         self.link.answers["begin"] = answer
-        self.pipeline.put(self.job)
+        self.pipeline.put(self.delivered)
         await self.pipeline._begin(await self.pipeline._next_batch())
 
     async def end(self, kind, *values, **fields):
@@ -70,7 +71,7 @@ class Bench:
 
     def stands(self, *values, **fields):
         """The store's answer to a refused write: the run's current state."""
-        return {self.job.key: Standing(*values, **fields)}
+        return {self.delivered.key: Standing(*values, **fields)}
 
     def run(self, attempt):
         """Occupies a slot with an attempt."""
@@ -81,7 +82,8 @@ class Bench:
 def clock(monkeypatch):
     """The pipeline's clock, moved by the test."""
     clock = SimpleNamespace(now=1000.0)
-    monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    for each in (module, message_upkeep):
+        monkeypatch.setattr(each, "time", SimpleNamespace(monotonic=lambda: clock.now))
     return clock
 
 
@@ -91,7 +93,7 @@ def clock(monkeypatch):
 async def test_a_run_that_the_store_begins_is_executed():
     bench = Bench()
     await bench.begin(Begins([bench.attempt.run], {}))
-    assert [attempt.job for attempt in bench.submitted] == [bench.job]
+    assert [attempt.delivered for attempt in bench.submitted] == [bench.delivered]
     assert bench.consumer.settled == []
 
 
@@ -129,9 +131,9 @@ async def test_a_locked_run_waits_in_the_broker():
 
 async def test_a_duplicate_message_waits_for_the_first_one():
     bench = Bench()
-    bench.pipeline.put(bench.job)
-    bench.pipeline.put(a_delivered_attempt(key=bench.job.key).job)
-    assert await bench.pipeline._next_batch() == {bench.job.key: bench.job}
+    bench.pipeline.put(bench.delivered)
+    bench.pipeline.put(a_delivered_attempt(key=bench.delivered.key).delivered)
+    assert await bench.pipeline._next_batch() == {bench.delivered.key: bench.delivered}
     assert bench.pipeline.waiting == 1
 
 
@@ -142,7 +144,7 @@ async def test_messages_whose_begin_failed_are_returned(error):
     with pytest.raises(type(error)):
         await bench.begin(error)
     assert bench.pipeline.waiting == 1
-    bench.pipeline.return_waiting()
+    bench.pipeline.upkeep.return_waiting()
     assert bench.consumer.settled == ["nack"]
 
 
@@ -157,7 +159,7 @@ async def test_a_drain_waits_for_a_begin_in_progress():
         return Begins([bench.attempt.run], {})
 
     bench.link.run = run
-    bench.pipeline.put(bench.job)
+    bench.pipeline.put(bench.delivered)
     task = asyncio.create_task(bench.pipeline.begin_runs())
     await asyncio.wait_for(called.wait(), BOUND)
     bench.pipeline.open = False
@@ -219,7 +221,7 @@ def test_a_worker_is_full_when_no_slot_has_been_free_for_a_while(clock):
 
 def test_nothing_begins_without_a_lease():
     bench = Bench()
-    bench.trust.held = False
+    bench.trust.valid = False
     assert bench.pipeline.room() == 0
 
 
@@ -368,8 +370,8 @@ async def test_a_run_released_after_its_message_was_replaced_is_published_again_
     """The replacement is delayed for minutes, and the original is acknowledged and cannot be returned."""
     bench = Bench()
     bench.run(bench.attempt)
-    bench.pipeline.replace_old_messages()
-    bench.pipeline.replace_old_messages()
+    bench.pipeline.upkeep.replace_old_messages()
+    bench.pipeline.upkeep.replace_old_messages()
     bench.publisher.answer(Publish.CONFIRMED)
     await bench.end("release")
     assert bench.consumer.settled == ["ack"]
@@ -387,7 +389,7 @@ async def test_runs_are_doubtful_for_a_while_after_a_begin_without_an_answer(clo
         with pytest.raises(type(error)):
             await bench.begin(error)
         await bench.pipeline.compare()
-    assert compared == [(set(), {bench.job.key})]
+    assert compared == [(set(), {bench.delivered.key})]
     clock.now += DOUBT_SECONDS + 1
     await bench.pipeline.compare()
     assert len(compared) == 1, "an idle worker has nothing to compare"
@@ -399,7 +401,7 @@ async def test_a_run_that_is_ours_only_according_to_the_store_is_doubtful():
     for owner in (2, 1):
         await bench.begin(Begins([], bench.stands("running", 1, fence=5, owner=owner, seconds=9.0)))
         await bench.pipeline.compare()
-    assert compared == [{bench.job.key}]
+    assert compared == [{bench.delivered.key}]
 
 
 async def test_a_cancel_request_is_followed_and_progress_is_stored_once():

@@ -43,16 +43,18 @@ class Bench:
 
     def __init__(self):
         self.calls = []
-        self.trust = SimpleNamespace(held=True, left=9.0)
+        self.trust = SimpleNamespace(valid=True, left=9.0)
         self.pipeline = SimpleNamespace(
             waiting=0,
             receive=None,
             begun=Counter(),
             bundle_size={},
-            unpack=lambda _: None,
             stirred=asyncio.Event(),
             full=lambda _: self.full,
-            return_waiting=lambda queue=None, keep=0: self.calls.append(("return", queue, keep)),
+            upkeep=SimpleNamespace(
+                unpack=lambda _: None,
+                return_waiting=lambda queue=None, keep=0: self.calls.append(("return", queue, keep)),
+            ),
             return_unstarted=lambda: None,
         )
         self.full = False
@@ -91,7 +93,7 @@ async def test_a_full_worker_returns_waiting_messages_and_consumes_one_at_a_time
 
 async def test_a_worker_unpacks_bundles_that_have_waited_and_all_of_them_if_it_is_full():
     bench, ages = Bench(), []
-    bench.pipeline.unpack = ages.append
+    bench.pipeline.upkeep.unpack = ages.append
     for full in (False, True):
         await bench.prefetch._adapt(full=full)
     assert ages == [UNPACK_SECONDS, 0.0]
