@@ -24,6 +24,7 @@ __all__ = [
     "test_a_filled_store_of_the_previous_release_stays_whole",
     "test_a_new_store_equals_one_that_has_had_all_migrations",
     "test_a_store_of_the_first_version_gets_its_missing_table",
+    "test_doctor_names_missing_migrations",
     "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
     "test_many_hosts_can_migrate_at_once",
     "test_only_a_store_without_rights_gets_the_default_one",
@@ -96,7 +97,7 @@ def test_a_filled_store_of_the_previous_release_stays_whole(new_url):
         schedule = house.job(when=every("1d"), name="daily")
         house.submit(later, schedule, house.job(handler="slow"), house.job(handler="slow"))
         (admitted,) = house.begin(worker, *house.claim(scheduler))
-        assert house.run(store.checkup())[0].state == "ok"
+        assert house.run(store.checkup())[0].state == "warning"
         before = rows(store, t.access, t.migration)
         assert {row.state for row in before["rota_run"]} == {"succeeded", "dead", "running", "held"}
         assert all(before[f"rota_{name}"] for name in ("job", "key", "limit", "handler", "event", "member"))
@@ -117,6 +118,17 @@ def test_a_filled_store_of_the_previous_release_stays_whole(new_url):
         (ref,) = house.submit(house.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
         assert house.future(ref.id)["args"] == {"city": "Łódź 🚀"}
         assert house.find("job", tenant="ACME") == []
+
+
+def test_doctor_names_missing_migrations(new_url):
+    with opened(new_url(), Released) as house:
+        check = house.run(house.store.checkup())[0]
+        assert (check.state, check.remedy) == ("warning", "run `rota migrate`")
+        assert ": 0001, 0002, 0003" in check.text
+        SqlStore.migrate(house.store)
+        assert house.run(house.store.checkup())[0].state == "ok"
+        execute(house.store, "update rota_migration set version_num = '0002'")
+        assert ": 0003" in house.run(house.store.checkup())[0].text
 
 
 def test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked(new_url):

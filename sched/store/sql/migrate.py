@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.access import Right
 from rota.sched.store.sql import tables as t
+from rota.sched.store.transaction import Query, Steps
 from sqlalchemy import exc
 from sqlalchemy.schema import CreateIndex, CreateTable
 
@@ -29,6 +30,13 @@ LOCK_SECONDS = 30
 
 _MYSQL_LOCK = sa.text("select get_lock(left(concat('rota ', database()), 64), :seconds)")  # ends with the connection
 _POSTGRES_LOCK = sa.text(f"select pg_advisory_xact_lock({int.from_bytes(b'rota')})")
+_IN_MYSQL = "select 1 from information_schema.tables where table_schema = database() and table_name = :name"
+_HAS_TABLE = {
+    "sqlite": "select 1 from sqlite_master where name = :name",
+    "mysql": _IN_MYSQL,
+    "mariadb": _IN_MYSQL,
+    "postgresql": "select 1 where to_regclass(:name) is not null",
+}
 _ALEMBIC = threading.Lock()
 """Alembic keeps the running migration in global variables."""
 
@@ -67,6 +75,16 @@ def _lock(connection: sa.Connection) -> None:
 def _value(connection: sa.Connection, column: sa.Column[Any]) -> Any:
     """The value in a table of one row. None if the row or the table does not exist."""
     return connection.scalar(sa.select(column)) if sa.inspect(connection).has_table(column.table.name) else None
+
+
+def missing_migrations(dialect: str) -> Steps[list[str]]:
+    """The numbers of the migrations that the store has not had. None are reported if Rota does not know the database's catalog."""
+    if dialect not in _HAS_TABLE:
+        return []
+    done = ""
+    if (yield Query(sa.text(_HAS_TABLE[dialect]), {"name": t.migration.name})):
+        ((done,),) = yield Query(sa.select(sa.func.coalesce(sa.func.max(t.migration.c.version_num), "")))
+    return [number for n in range(int(LATEST)) if (number := f"{n + 1:04}") > done]
 
 
 def run_migrations(connection: sa.Connection) -> None:

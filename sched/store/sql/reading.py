@@ -24,6 +24,7 @@ from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.dead import passes
+from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.overdue import EXPECTING
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -239,7 +240,11 @@ class Reading(Base):
         days = yield from self._days()
         late = [day["day"] for day in days if day["late"]]
         text_ = f"{sum(day['rows'] for day in days)} ended runs of {len(days)} days are kept"
-        checks = [Check("store", "ok", text), Check("history", "warning" if late else "ok", text_, "run a scheduler")]
+        store = Check("store", "ok", text)
+        if missing := (yield from missing_migrations(self.dialect)):
+            text += f", without the migrations of version {__version__}: {', '.join(missing)}"
+            store = Check("store", "warning", text, "run `rota migrate`")
+        checks = [store, Check("history", "warning" if late else "ok", text_, "run a scheduler")]
         checks += [event_check((yield from self.events().steps())), *clash_checks((yield from self.clashes()))]
         return [*checks, (yield from self._check_numbers(seen, renumber=renumber))]
 
