@@ -22,7 +22,8 @@ import typer.main
 from rota.cli.common import EXIT_CODES, app
 from rota.sched.base.durations import duration_text
 from rota.sched.client.dead import Which
-from rota.sched.handlers.app import Handler, HandlerOptions, ScheduleOptions
+from rota.sched.handlers.app import ScheduleOptions
+from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.dead import DeadResult
 from rota.sched.model.edits import Cancelled, Edited, Held, Triggered

@@ -12,7 +12,7 @@ from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean, loads
-from rota.sched.handlers.app import Cancel, NoRetry, RetryAfter, Snooze
+from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.policy import NO_POLICY, Retry
 from rota.sched.model.run import entry
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.broker.messages import Delivery
     from rota.sched.broker.work import Work
-    from rota.sched.handlers.app import Handler
+    from rota.sched.handlers.handler import Handler
     from rota.sched.model.attempts import Begun, EndKind
     from rota.sched.model.policy import Policy
 

@@ -17,7 +17,7 @@ from rota.sched.client.plans import all_or_none
 from rota.sched.model.request import REASON_LIMIT, new_job
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
-from rota.workers import calling, results
+from rota.workers import call_handler, results
 from rota.workers.transaction import HandlerTransaction, check
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rota.sched.model.request import Options
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempt import Attempt
-    from rota.workers.pools import Pools
+    from rota.workers.connection_pools import Pools
 
 
 class RunContext:
@@ -53,7 +53,7 @@ class RunContext:
 
     def call(self) -> Any:
         """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""
-        return calling.call(self, self._attempt)
+        return call_handler.call(self, self._attempt)
 
     @property
     def cancelled(self) -> bool:

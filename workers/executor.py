@@ -20,8 +20,8 @@ from contextvars import copy_context
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rota.workers.calling import Origin
-from rota.workers.failures import release, where_task, where_thread
+from rota.workers.call_handler import Origin
+from rota.workers.failure_log import release, where_task, where_thread
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable

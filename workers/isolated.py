@@ -1,6 +1,6 @@
 """Runs isolated handlers (`@app.handler(isolate="process")`) in separate processes, which can be killed.
 
-This is the worker's side, and `workers/child.py` is the other. If no process is idle, an attempt starts a new one. A process
+This is the worker's side, and `workers/isolated_child.py` is the other. If no process is idle, an attempt starts a new one. A process
 loads the app once and then runs one attempt after the other. If an attempt is cancelled or exceeds its timeout, the worker kills
 the process with all its child processes, and replaces it. This module runs in the event loop.
 """
@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
-from rota.workers.child import LENGTH, live, order
-from rota.workers.family import kill_session
+from rota.workers.isolated_child import LENGTH, live, order
+from rota.workers.worker_processes import kill_session
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -38,7 +38,7 @@ from rota.sched.model.attempts import Begins, End
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.run import entry
 from rota.sched.model.states import is_idle
-from rota.workers import failures
+from rota.workers import failure_log
 from rota.workers.attempt import Attempt, Bundle, DeliveredRun, after_lost_commit, judge
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.message_upkeep import MessageUpkeep
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.messages import Delivery
     from rota.sched.broker.protocol import Consumer, Publisher
-    from rota.sched.handlers.app import Handler
+    from rota.sched.handlers.handler import Handler
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
     from rota.sched.member.stats import Stats
@@ -247,12 +247,12 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, random.random(), now - attempt.began)  # noqa: S311 - jitter
-            failures.log_attempt(attempt, end)
+            failure_log.log_attempt(attempt, end)
             attempt.result = None
             if end.kind == "dead" and not attempt.dropped:
                 attempt.error = error
             elif error is not None:
-                failures.release(error)
+                failure_log.release(error)
             if attempt.dropped:
                 self._count_refused(attempt, end)
             else:
@@ -495,8 +495,8 @@ def _log_death(attempt: Attempt, end: End, refusal: Standing | None) -> None:
     """Logs a dead run, unless the store has rejected its end. An earlier try may have stored the end, if its answer was lost."""
     error, attempt.error = attempt.error, None
     if refusal is None or (refusal.state is None and attempt.sent):
-        failures.log_death(attempt, end, error)
-    failures.release(error)
+        failure_log.log_death(attempt, end, error)
+    failure_log.release(error)
 
 
 def _average(means: dict[str, float], queue: str, value: float) -> None:

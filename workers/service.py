@@ -37,16 +37,16 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
-from rota.workers import loops
-from rota.workers.blocked import WorkerHeartbeat
+from rota.workers import event_loop
+from rota.workers.blocked_loop import WorkerHeartbeat
+from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
 from rota.workers.executor import PATIENCE, Executor
 from rota.workers.forks import separate_forks
 from rota.workers.isolated import Isolated, until
-from rota.workers.pardon import pardon
 from rota.workers.pipeline import Pipeline
-from rota.workers.pools import Pools
 from rota.workers.prefetch import Prefetch
+from rota.workers.undo_losses import pardon
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
@@ -72,7 +72,7 @@ def run_worker(settings: Settings, app: App, prepare: Callable[[], None] | None 
     gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:
         try:
-            code = loops.run_in(runner, _until_signal(worker))
+            code = event_loop.run_in(runner, _until_signal(worker))
         except Exception:
             if not worker.abandoned:
                 raise

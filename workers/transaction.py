@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import Standing
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempt import Attempt
-    from rota.workers.guard import Guard
-    from rota.workers.pools import Pools
+    from rota.workers.connection_pools import Pools
+    from rota.workers.transaction_guard import Guard
 
 T = TypeVar("T")
 
@@ -107,7 +107,7 @@ class HandlerTransaction:
 
     def _open(self, engine: Any) -> Work[Any]:
         """Begins the transaction, and returns the connection for the handler."""
-        from rota.workers.guard import Guard  # noqa: PLC0415 - the engine has imported it
+        from rota.workers.transaction_guard import Guard  # noqa: PLC0415 - the engine has imported it
 
         attempt, store = self._attempt, self._pools.store
         self._refuse_if_forked()

@@ -42,7 +42,7 @@ def apply(
     Prints what differs from the store, and asks before it changes anything if you run it in a terminal. It never touches schedules of
     other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at once.
     """
-    from rota.sched.handlers.app import load_app  # noqa: PLC0415 - keeps `rota --help` fast
+    from rota.sched.handlers.load_app import load_app  # noqa: PLC0415 - keeps `rota --help` fast
 
     loaded = load_app(common.settings("store", "app", store=store, app=app).app)
     with common.client(store) as client:

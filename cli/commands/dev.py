@@ -73,8 +73,8 @@ def dev(
     settings = replace(found, store=found.store or _own_store(), broker=found.broker or "local:")
     prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
     prepare()
-    from rota.sched.handlers.app import load_app  # noqa: PLC0415 - as in all commands
-    from rota.workers import loops  # noqa: PLC0415
+    from rota.sched.handlers.load_app import load_app  # noqa: PLC0415 - as in all commands
+    from rota.workers import event_loop  # noqa: PLC0415
 
     before = _sources()
     try:
@@ -90,7 +90,7 @@ def dev(
         changed: str | None = asyncio.run(_changed(before, blamed))
     else:
         try:
-            changed = loops.run(_run(settings, loaded, before, prepare))
+            changed = event_loop.run(_run(settings, loaded, before, prepare))
         except KeyboardInterrupt:  # the second one: do not wait for threads
             end_at_once(130)
     if changed is not None:

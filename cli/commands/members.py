@@ -99,8 +99,8 @@ def worker(
     """
     queues = tuple(queue or ()) or None
     settings = _start("store", "broker", "app", app=app, queues=queues, **options)
-    from rota.workers.family import run_children  # noqa: PLC0415
     from rota.workers.service import run_worker  # noqa: PLC0415
+    from rota.workers.worker_processes import run_children  # noqa: PLC0415
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
     loaded = _load(settings)
@@ -138,7 +138,7 @@ def _prepare(log_level: str, *, as_json: bool) -> None:
 
 
 def _load(settings: Settings) -> Any:
-    from rota.sched.handlers.app import load_app  # noqa: PLC0415
+    from rota.sched.handlers.load_app import load_app  # noqa: PLC0415
     from rota.sched.member.lifecycle import enable_own_loggers  # noqa: PLC0415
 
     app = load_app(settings.app)

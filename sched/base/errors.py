@@ -12,7 +12,7 @@
 - Unreachable: the store or the broker did not answer, or is not set up (exit code 3)
     - NotMigrated: the store's schema is missing, or does not fit this version of Rota
 
-Handlers raise NoRetry, Cancel, Snooze and RetryAfter themselves. Those are signals, not errors (`rota.sched.handlers.app`). Every
+Handlers raise NoRetry, Cancel, Snooze and RetryAfter themselves. Those are signals, not errors (`rota.sched.handlers.exceptions`). Every
 message says what is wrong, with which value, and what to do about it.
 """
 

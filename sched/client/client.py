@@ -20,7 +20,7 @@ from rota.sched.client import dead, lists, plans
 from rota.sched.client.cancel import cancelling
 from rota.sched.client.declared import applying
 from rota.sched.client.waiting import waiting
-from rota.sched.handlers.unannotated import by_name
+from rota.sched.handlers.unannotated_args import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
 from rota.sched.model.job import JobRef
@@ -41,7 +41,8 @@ if TYPE_CHECKING:
     from rota.sched.client.explain import Reason
     from rota.sched.client.lists import Listing
     from rota.sched.client.plans import Plan
-    from rota.sched.handlers.app import App, Handler
+    from rota.sched.handlers.app import App
+    from rota.sched.handlers.handler import Handler
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, Held, Triggered
     from rota.sched.model.job import Call

@@ -20,7 +20,7 @@ from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
-    from rota.sched.handlers.app import Handler
+    from rota.sched.handlers.handler import Handler
     from rota.sched.model.job import ResultType
     from rota.sched.model.policy import Duration
     from rota.sched.store.protocol import Store

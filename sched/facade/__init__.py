@@ -37,13 +37,13 @@ if TYPE_CHECKING:
     from rota.sched.client.client import AsyncClient as AsyncClient
     from rota.sched.client.client import Client as Client
     from rota.sched.handlers.app import App as App
-    from rota.sched.handlers.app import Cancel as Cancel
-    from rota.sched.handlers.app import NoRetry as NoRetry
-    from rota.sched.handlers.app import RetryAfter as RetryAfter
-    from rota.sched.handlers.app import Snooze as Snooze
     from rota.sched.handlers.context import Context as Context
     from rota.sched.handlers.context import RunFilter as RunFilter
     from rota.sched.handlers.context import current_run as current_run
+    from rota.sched.handlers.exceptions import Cancel as Cancel
+    from rota.sched.handlers.exceptions import NoRetry as NoRetry
+    from rota.sched.handlers.exceptions import RetryAfter as RetryAfter
+    from rota.sched.handlers.exceptions import Snooze as Snooze
     from rota.sched.model.dead import DeadResult as DeadResult
     from rota.sched.model.edits import Cancelled as Cancelled
     from rota.sched.model.edits import Edited as Edited
@@ -71,8 +71,9 @@ _HOMES = {
     "base.errors": "Conflict NotFound NotMigrated Refused ResultLost RotaError RunFailed Superseded TimedOut Unreachable UsageError",
     "base.version": "__version__",
     "client.client": "AsyncClient Client",
-    "handlers.app": "App Cancel NoRetry RetryAfter Snooze",
+    "handlers.app": "App",
     "handlers.context": "Context RunFilter current_run",
+    "handlers.exceptions": "Cancel NoRetry RetryAfter Snooze",
     "model.dead": "DeadResult",
     "model.edits": "Cancelled Edited Held Triggered",
     "model.job": "Call JobRef",

@@ -27,7 +27,7 @@ import threading
 import time
 from typing import IO, TYPE_CHECKING
 
-from rota.sched.handlers.app import NoRetry
+from rota.sched.handlers.exceptions import NoRetry
 
 if TYPE_CHECKING:
     from rota.sched.handlers.context import Context

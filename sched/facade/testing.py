@@ -44,11 +44,11 @@ from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
-from rota.workers import failures, loops
+from rota.workers import event_loop, failure_log
 from rota.workers.attempt import Attempt, DeliveredRun, judge
-from rota.workers.calling import Origin
+from rota.workers.call_handler import Origin
+from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
-from rota.workers.pools import Pools
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterator, Sequence
@@ -240,7 +240,7 @@ class Sandbox:
             else:
                 self._do(self._store.settle([end._replace(redispatch=True)]))
             if end.kind == "dead":
-                failures.log_death(attempt, end, error)
+                failure_log.log_death(attempt, end, error)
             self.runs.append(self._ran(begun, at, "succeeded" if end.kind == "completed" else end.kind, end, error))
         if fault == "delivered twice":
             self._do(begin)
@@ -270,7 +270,7 @@ class Sandbox:
         """Runs a coroutine in a thread of its own, because the test itself may run in an event loop."""
         variables = copy_context() if variables is None else variables
         with ThreadPoolExecutor(1) as thread:
-            return thread.submit(loops.run_in, self._loop, coroutine, variables).result()
+            return thread.submit(event_loop.run_in, self._loop, coroutine, variables).result()
 
     def _lose_worker(self, end: End) -> End:
         """The worker is gone, and another one takes its place."""

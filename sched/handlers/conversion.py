@@ -20,7 +20,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import as_json, fault, linked, rounded
 from rota.sched.base.storable import loads
-from rota.sched.handlers.sameness import TIMES, has_fields, loses, same
+from rota.sched.handlers.round_trip import TIMES, has_fields, loses, same
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator

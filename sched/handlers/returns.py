@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
-from rota.sched.handlers import plain
+from rota.sched.handlers import plain_json
 from rota.sched.handlers.callables import declared
-from rota.sched.handlers.sameness import loses
+from rota.sched.handlers.round_trip import loses
 from rota.sched.handlers.signature import plain_schema, return_hint
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ class Returns:
         """Returns a stored result with the annotated type. One that does not fit the annotation stays as it is."""
         with suppress(UsageError):
             if self._converter is None:
-                loaded = plain.load(self._schema or {}, stored, PATH)
+                loaded = plain_json.load(self._schema or {}, stored, PATH)
             else:
                 loaded = self._converter.load(stored, PATH)
             return stored if loses(stored, loaded) else loaded
@@ -103,7 +103,7 @@ class Returns:
 def _is_builtin(value: Any) -> bool:
     if type(value) is dict:
         return all(map(_is_builtin, value.items()))
-    return all(map(_is_builtin, value)) if type(value) in {list, tuple} else type(value) in plain.CLASSES
+    return all(map(_is_builtin, value)) if type(value) in {list, tuple} else type(value) in plain_json.CLASSES
 
 
 def _allows(schema: Mapping[str, Any], value: Any) -> bool:

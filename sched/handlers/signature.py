@@ -1,6 +1,6 @@
 """Reads a handler's signature: binds arguments to names, and derives their JSON Schema. Pure.
 
-Most arguments are plain JSON (`rota.sched.handlers.plain`). `rota.sched.handlers.conversion` converts the others.
+Most arguments are plain JSON (`rota.sched.handlers.plain_json`). `rota.sched.handlers.conversion` converts the others.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, Union
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked, rounded
-from rota.sched.handlers import plain
+from rota.sched.handlers import plain_json
 from rota.sched.handlers.callables import declared
 from rota.sched.handlers.context import Context
 
@@ -194,11 +194,11 @@ class PlainArguments:
 
     def dump(self, args: Mapping[str, Any]) -> dict[str, Any]:
         """Returns a copy of valid JSON arguments. Raises UsageError for one that would reach the handler changed."""
-        return {name: self._apply(plain.dump, name, value) for name, value in args.items()}
+        return {name: self._apply(plain_json.dump, name, value) for name, value in args.items()}
 
     def load(self, args: Mapping[str, Any]) -> dict[str, Any]:
         """Returns stored arguments with the annotated types. Raises UsageError for one that does not fit."""
-        return {name: self._apply(plain.load, name, value) for name, value in args.items()}
+        return {name: self._apply(plain_json.load, name, value) for name, value in args.items()}
 
     def _apply(self, convert: Callable[[Mapping[str, Any], Any, str], Any], name: str, value: Any) -> Any:
         taker = _taker(self._signature, name)

@@ -28,7 +28,7 @@ class Begun(NamedTuple):
     policy: the job's own policy.
     failures: the number of earlier errors of the run. Only the latest ones are kept, so it stops growing.
     catchup, missed: as in `rota.sched.timing.plan.NewRun`.
-    blocked: an earlier attempt blocked the event loop of its worker (`workers/blocked.py`).
+    blocked: an earlier attempt blocked the event loop of its worker (`workers/blocked_loop.py`).
     limited: the run has limits, so it waits for a retry in the store, without a slot.
     """
 

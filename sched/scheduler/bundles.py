@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from rota.sched.model.attempts import Dispatch
-    from rota.sched.scheduler.depths import Depths
+    from rota.sched.scheduler.queue_depths import Depths
 
 LARGEST = 50
 """Larger bundles save little more."""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.stats import Stats
     from rota.sched.model.attempts import Dispatch
-    from rota.sched.scheduler.depths import Depths
+    from rota.sched.scheduler.queue_depths import Depths
     from rota.sched.store.protocol import AsyncLink, Store
     from rota.sched.store.values import Fired
 

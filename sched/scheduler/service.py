@@ -29,9 +29,9 @@ from rota.sched.member import monitor
 from rota.sched.member.heartbeat import Heartbeat, join
 from rota.sched.member.lifecycle import Backoff, every, stop_on_signals, until_first
 from rota.sched.member.stats import Stats
-from rota.sched.scheduler.collector import Collector
-from rota.sched.scheduler.depths import Depths
+from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Dispatcher
+from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
 from rota.sched.store.values import Swept
 

@@ -17,7 +17,7 @@ from rota.sched.gateway.ingest import Ingest
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import JSON_LIMIT, new_job
-from rota.sched.scheduler.collector import Collector
+from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.store import open_store
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once

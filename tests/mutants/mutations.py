@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 DISPATCH = "sched/scheduler/dispatch.py"
-COLLECTOR = "sched/scheduler/collector.py"
+COLLECTOR = "sched/scheduler/dead_letters.py"
 SCHEDULER = "sched/scheduler/service.py"
 WATERMARK = "sched/store/watermark.py"
 SCHEDULING = "sched/store/postgres/jobs/claim.py"
@@ -32,7 +32,7 @@ MESSAGES = "workers/messages.py"
 EVENTS = "sched/gateway/events.py"
 LANES = "sched/store/postgres/jobs/lanes.py"
 TRANSACTION = "workers/transaction.py"
-CHILD = "workers/child.py"
+CHILD = "workers/isolated_child.py"
 ISOLATED = "workers/isolated.py"
 
 CONFORMANCE = "tests/store/test_conformance.py::"
@@ -379,7 +379,7 @@ MUTATIONS = (
     Mutation(
         "cap-counts-messages",
         0,
-        (Edit("sched/scheduler/depths.py", "sum(waiting) + q.ready - len(waiting)", "q.ready"),),
+        (Edit("sched/scheduler/queue_depths.py", "sum(waiting) + q.ready - len(waiting)", "q.ready"),),
         (UNIT_BUNDLES + "test_the_cap_of_a_queue_counts_runs",),
     ),
     Mutation(

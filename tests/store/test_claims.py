@@ -17,8 +17,8 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
 from rota.sched.member.stats import Stats
 from rota.sched.model.edits import Pause, Resume, Update
-from rota.sched.scheduler.depths import Depths
 from rota.sched.scheduler.dispatch import Dispatcher
+from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import claim as scheduling

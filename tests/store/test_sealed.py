@@ -17,8 +17,8 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.store.postgres.connections.ending_commands import ending
 from rota.workers.attempt import Attempt, DeliveredRun, judge
+from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
-from rota.workers.pools import Pools
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
@@ -713,7 +713,7 @@ def test_idle_connections_are_given_back(handler, monkeypatch):
     handler.run(lambda _: None)
     handler.runner.run(handler.pools.close_idle())
     assert handler.pools.engine.pool.checkedin() == 1
-    monkeypatch.setattr("rota.workers.pools.IDLE_SECONDS", 0)
+    monkeypatch.setattr("rota.workers.connection_pools.IDLE_SECONDS", 0)
     handler.runner.run(handler.pools.close_idle())
     assert handler.pools.engine.pool.checkedin() == 0
 

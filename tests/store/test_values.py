@@ -15,7 +15,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel, create_model
 from rota import App, Client, NoRetry, every
-from rota.sched.handlers.app import Handler
+from rota.sched.handlers.handler import Handler
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.testing import Sandbox

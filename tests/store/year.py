@@ -16,8 +16,8 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
 from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import End
-from rota.sched.scheduler.depths import Depths
 from rota.sched.scheduler.dispatch import Dispatcher
+from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store.values import NewMember
 
 if TYPE_CHECKING:

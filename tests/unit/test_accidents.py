@@ -38,7 +38,8 @@ from rota.sched.client.client import Requests
 from rota.sched.client.dead import Which
 from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
-from rota.sched.handlers.app import HandlerOptions, ScheduleOptions
+from rota.sched.handlers.app import ScheduleOptions
+from rota.sched.handlers.handler import HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
 from rota.sched.model.names import HandlerRow

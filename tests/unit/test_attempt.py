@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.base.storable import clean, clean_json
-from rota.sched.handlers.app import App, Cancel, NoRetry, RetryAfter, Snooze
+from rota.sched.handlers.app import App
+from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
 from rota.sched.model.request import JSON_LIMIT

@@ -10,13 +10,13 @@ from rota.sched.broker.topology import JOBS, delay_route
 from rota.sched.broker.work import MOST_RUNS, decode, encode
 from rota.sched.gateway import schemas
 from rota.sched.scheduler.bundles import Bundler, size
-from rota.sched.scheduler.depths import Depths
+from rota.sched.scheduler.queue_depths import Depths
 from rota.workers.prefetch import WIDE, wanted
 
 from tests.unit.conftest import SilentPublisher, a_begun_run
-from tests.unit.test_depths import Broker
 from tests.unit.test_dispatch import a_dispatcher, dispatched
 from tests.unit.test_pipeline import Bench
+from tests.unit.test_queue_depths import Broker
 
 
 def numbers(messages):

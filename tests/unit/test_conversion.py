@@ -23,7 +23,9 @@ from pydantic import BaseModel, Field, PlainSerializer, SecretStr, computed_fiel
 from pydantic_core import to_jsonable_python
 from rota import Client
 from rota.sched.base.errors import UsageError
-from rota.sched.handlers.app import App, Handler, NoRetry
+from rota.sched.handlers.app import App
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.limits import Limit
 from sqlalchemy.orm import Session

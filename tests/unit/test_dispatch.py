@@ -11,8 +11,8 @@ from rota.sched.base.ids import new_job_id
 from rota.sched.broker.messages import Publish
 from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Dispatch
-from rota.sched.scheduler.depths import Depths
 from rota.sched.scheduler.dispatch import Dispatcher
+from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.service import Scheduler
 from rota.sched.store.values import Claimed, Fired
 

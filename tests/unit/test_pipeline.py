@@ -8,7 +8,7 @@ from rota import NoRetry, Retry
 from rota.sched.base.errors import Superseded, Unreachable, UsageError
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
-from rota.sched.handlers.app import Handler
+from rota.sched.handlers.handler import Handler
 from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Begins, Standing

@@ -13,8 +13,8 @@ import django
 from asgiref.sync import SyncToAsync
 from django.apps import apps
 from django.db import close_old_connections
-from rota.sched.handlers.app import load_app
 from rota.sched.handlers.hooks import Hook
+from rota.sched.handlers.load_app import load_app
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """On every store, a worker that only lacked a connection takes back the losses of its runs."""
 
 import pytest
-from rota.workers.pardon import pardon
+from rota.workers.undo_losses import pardon
 
 from tests.store.stores import on_every_store
 

@@ -29,7 +29,7 @@ SHARE_SECONDS = 1.0
 """A request that has waited this long for the shared link opens its own, because the one before may wait for a user's lock."""
 IDLE_SECONDS = 10.0
 """The connections for transactions close after this time without one, because other workers may be waiting for theirs."""
-_GUARD = "rota.workers.guard"
+_GUARD = "rota.workers.transaction_guard"
 """This module imports SQLAlchemy, which takes a while. Many workers never need it."""
 
 

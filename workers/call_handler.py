@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
-from rota.workers import unfinished
+from rota.workers import lazy_results
 from rota.workers.forks import end_fork
 
 if TYPE_CHECKING:
@@ -88,18 +88,18 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
 def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     with _NoForkLeaves():
         value = attempt.handler.invoke(ctx, arguments)
-    if type(value) not in unfinished.PLAIN:
-        if unfinished.awaitable(value):
+    if type(value) not in lazy_results.PLAIN:
+        if lazy_results.awaitable(value):
             value = _WAIT.get()(attempt, _continue_in_loop(ctx, attempt, value))
-        unfinished.refuse(attempt.handler.name, value)
+        lazy_results.refuse(attempt.handler.name, value)
     return value
 
 
 async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     with _NoForkLeaves():
-        value = await unfinished.awaited(attempt.handler.invoke(ctx, arguments))
-    if type(value) not in unfinished.PLAIN:
-        unfinished.refuse(attempt.handler.name, value)
+        value = await lazy_results.awaited(attempt.handler.invoke(ctx, arguments))
+    if type(value) not in lazy_results.PLAIN:
+        lazy_results.refuse(attempt.handler.name, value)
     return value
 
 
@@ -107,7 +107,7 @@ async def _continue_in_loop(ctx: Context, attempt: Attempt, value: Any) -> Any:
     async with AsyncExitStack() as stack:
         await enter(stack, [hook for hook in attempt.handler.hooks if hook.in_each_thread], ctx)
         with _NoForkLeaves():
-            return await unfinished.awaited(value)
+            return await lazy_results.awaited(value)
 
 
 class _NoForkLeaves:

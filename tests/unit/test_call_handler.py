@@ -23,7 +23,7 @@ from asgiref.sync import async_to_sync
 from pydantic import BaseModel
 from rota import App, Context, Retry, UsageError, current_run
 from rota.testing import Sandbox
-from rota.workers import loops
+from rota.workers import event_loop
 
 ID = UUID("0199c1d2-7b31-7c0e-8000-000000000001")
 tenant = ContextVar("tenant", default=None)
@@ -286,7 +286,7 @@ def test_an_exit_that_a_thread_hands_to_the_loop_ends_only_its_callback():
 
 def test_a_task_outside_of_all_runs_can_still_exit():
     with pytest.raises(SystemExit):
-        loops.run(exits_in_a_task_that_nobody_awaits())
+        event_loop.run(exits_in_a_task_that_nobody_awaits())
 
 
 async def exits_in_a_task_that_nobody_awaits():

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.store.common.seal import CHANGED, forbidden
-from rota.workers.sessions import Sessions
+from rota.workers.orm_sessions import Sessions
 
 if TYPE_CHECKING:
     from rota.sched.store.protocol import Store

@@ -11,8 +11,8 @@ from dataclasses import fields, is_dataclass
 from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
-from rota.sched.handlers.app import NoRetry
-from rota.sched.handlers.sameness import has_fields
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.round_trip import has_fields
 
 PLAIN = frozenset({type(None), bool, int, float, str})
 """The types of most results. They need no check."""

@@ -18,7 +18,7 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Heartbeat, stack
 from rota.sched.model.run import entry
 from rota.workers.attempt import describe
-from rota.workers.loops import variables_in
+from rota.workers.event_loop import variables_in
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.protocol import Link
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("rota.sched.scheduler.depths")  # users configure this name
 
 
 @dataclass(slots=True)

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from rota.sched.scheduler.depths import Depths
+from rota.sched.scheduler.queue_depths import Depths
 
 
 class Broker:

@@ -2,13 +2,13 @@
 
 from types import SimpleNamespace
 
-from rota.workers import family
+from rota.workers import worker_processes
 
 
 def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_healthy_time(monkeypatch):
     clock = SimpleNamespace(now=0.0)
-    monkeypatch.setattr(family, "time", SimpleNamespace(monotonic=lambda: clock.now))
-    place = family._Place(lambda: SimpleNamespace(pid=1, exitcode=None), healthy=15.0)
+    monkeypatch.setattr(worker_processes, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    place = worker_processes._Place(lambda: SimpleNamespace(pid=1, exitcode=None), healthy=15.0)
 
     def pause_after(life):
         clock.now += life

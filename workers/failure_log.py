@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End
     from rota.workers.attempt import Attempt
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("rota.workers.failures")  # users configure this name
 
 
 class IsolatedError(Exception):

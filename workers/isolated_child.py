@@ -26,19 +26,19 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.handlers.app import load_app
 from rota.sched.handlers.hooks import enter
+from rota.sched.handlers.load_app import load_app
 from rota.sched.member.heartbeat import Trust
 from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
-from rota.workers import loops
+from rota.workers import event_loop
 from rota.workers.attempt import Attempt, judge
-from rota.workers.calling import Origin
+from rota.workers.call_handler import Origin
+from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
-from rota.workers.failures import release
-from rota.workers.family import begin_as_child
+from rota.workers.failure_log import release
 from rota.workers.forks import separate_forks
-from rota.workers.pools import Pools
+from rota.workers.worker_processes import begin_as_child
 
 if TYPE_CHECKING:
     import socket
@@ -122,14 +122,14 @@ class _Child:
             try:
                 app = load_app(self._settings.app)
                 variables = copy_context()
-                loops.run_in(self._loop, enter(stack, app.worker_hooks), variables)
+                event_loop.run_in(self._loop, enter(stack, app.worker_hooks), variables)
             except BaseException as error:  # noqa: BLE001 - a module and a hook may raise anything
                 self._send({"failed": f"{type(error).__name__}: {error}"})
                 return
             enable_own_loggers()
             self._send({"ready": True})
-            self._serve(app, Origin(variables, lambda _, coroutine: loops.run_in(self._loop, coroutine)))
-            loops.run_in(self._loop, stack.aclose(), variables)
+            self._serve(app, Origin(variables, lambda _, coroutine: event_loop.run_in(self._loop, coroutine)))
+            event_loop.run_in(self._loop, stack.aclose(), variables)
 
     def _serve(self, app: App, origin: Origin) -> None:
         while True:
@@ -161,7 +161,7 @@ class _Child:
 
     def _call(self, attempt: Attempt) -> Any:
         value = RunContext(attempt, self._pools, self._trust).call()
-        return loops.run_in(self._loop, value) if attempt.handler.is_async else value
+        return event_loop.run_in(self._loop, value) if attempt.handler.is_async else value
 
     def _send(self, message: dict[str, Any]) -> None:
         body = json.dumps(message).encode()

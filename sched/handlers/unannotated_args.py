@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from rota.sched.base.json_schema import as_json
-from rota.sched.handlers.sameness import has_fields
+from rota.sched.handlers.round_trip import has_fields
 
 
 def by_name(args: Any) -> Any:

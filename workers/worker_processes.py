@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from rota.sched.member.settings import Settings
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("rota.workers.family")  # users configure this name
 
 
 class _Place:

@@ -1,0 +1,73 @@
+"""The exceptions with which a handler decides how its run continues."""
+
+from __future__ import annotations
+
+from typing import (
+    TYPE_CHECKING,
+)
+
+from rota.sched.base import durations
+from rota.sched.base.arguments import check_flags
+
+if TYPE_CHECKING:
+    from datetime import timedelta
+
+
+class NoRetry(Exception):  # noqa: N818 - a signal to the worker
+    """Raise this in a handler if another attempt cannot succeed. The run is dead at once, even if it has attempts left.
+
+        if customer is None:
+            raise NoRetry(f"customer {customer_id} does not exist")
+
+    Args:
+        reason: the cause of death, as `rota dead` shows it.
+    """
+
+    def __init__(self, reason: str = "") -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+
+class Cancel(Exception):  # noqa: N818
+    """Raise this in a handler if the work is no longer needed. The run ends as cancelled, which does not count as a failure.
+
+    Args:
+        reason: the reason, as `rota runs --history` shows it.
+    """
+
+    def __init__(self, reason: str = "") -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+
+class Snooze(Exception):  # noqa: N818
+    """Raise this in a handler to run again later. This does not use up an attempt.
+
+    Args:
+        seconds: the delay, in seconds, as a timedelta, or as text such as "5m".
+    """
+
+    def __init__(self, seconds: float | str | timedelta) -> None:
+        self.seconds = durations.seconds(seconds, "Snooze")
+        super().__init__(f"snoozed for {self.seconds:g} s")
+
+
+class RetryAfter(Exception):  # noqa: N818
+    """Raise this in a handler that has failed and knows when to try again. The delay replaces the backoff.
+
+        if response.status_code == 429:
+            raise RetryAfter(float(response.headers["Retry-After"]))
+
+    The attempt counts. If it was the last one, the run is dead.
+
+    Args:
+        seconds: the delay, in seconds, as a timedelta, or as text such as "5m".
+        limit: also pause the handler's `Limit` for this time, so that no other run bothers the service. The attempt then does not
+            count.
+    """
+
+    def __init__(self, seconds: float | str | timedelta, *, limit: bool = False) -> None:
+        self.seconds = durations.seconds(seconds, "RetryAfter")
+        check_flags(limit=limit)
+        self.limit = limit
+        super().__init__(f"failed, next attempt in {self.seconds:g} s")

@@ -1,0 +1,209 @@
+"""A handler: which functions can be one, and how a job's arguments reach the function."""
+
+from __future__ import annotations
+
+import inspect
+from functools import partial, update_wrapper
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Generic,
+    Literal,
+    ParamSpec,
+    TypedDict,
+    TypeVar,
+)
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_name
+from rota.sched.base.json_schema import linked
+from rota.sched.handlers.callables import called, name_of
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.returns import Returns
+from rota.sched.handlers.signature import (
+    PlainArguments,
+    args_schema,
+    bind,
+    check_args,
+    check_plain,
+    conversion,
+    parameters,
+    quick_check,
+    wants_context,
+)
+from rota.sched.model.job import Call
+from rota.sched.model.limits import Limit
+from rota.sched.model.policy import Retry, given, positive
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from datetime import timedelta
+
+    from rota.sched.handlers.context import Context
+    from rota.sched.handlers.hooks import Hook
+
+P = ParamSpec("P")
+R = TypeVar("R")
+Isolate = Literal["process"]
+
+
+class Handler(Generic[P, R]):
+    """A function that jobs can run, as `App.handler` returns it. Calling a handler calls the function, for example in a test."""
+
+    def __init__(  # noqa: PLR0913 - HandlerOptions
+        self,
+        function: Callable[..., R],
+        app: str,
+        *,
+        name: str | None = None,
+        queue: str | None = None,
+        retry: Retry | None = None,
+        timeout: float | str | timedelta | None = None,
+        isolate: Isolate | None = None,
+        limit: Limit | None = None,
+    ) -> None:
+        _check_function(function)
+        name = name_of(function) if name is None else name
+        if retry is not None and not isinstance(retry, Retry):
+            raise UsageError(f"handler {name}: retry is {quoted(retry)}: give Retry(attempts=...)")
+        if isolate is not None and isolate != "process":
+            raise UsageError(f'handler {name}: isolate is {quoted(isolate)}: give "process", or leave it out')
+        update_wrapper(self, function, updated=())
+        # The function's own attributes come first, and do not hide those of a handler.
+        vars(self).update({k: v for k, v in getattr(function, "__dict__", {}).items() if k not in _RESERVED})
+        self.function = function
+        self.name = check_name(name, "handler name")
+        self.queue = check_name(app if queue is None else queue, "queue")
+        self.retry = retry or Retry()
+        self.timeout = positive(timeout, "timeout")
+        self.isolate = isolate
+        self.limit = limit
+        self.hooks: list[Hook] = []
+        """The hooks of the app around its runs."""
+        self.is_async = inspect.iscoroutinefunction(called(function))
+        """Whether a worker calls the function in its event loop, and not in a thread."""
+        self._wants_context = wants_context(function)
+        self._signature = _without_resources(function, parameters(function, name), name)
+        self._conversion = conversion(function, self._signature, name)
+        self.schema = args_schema(function, self._signature, self._conversion)
+        self._surely_valid = quick_check(self.schema)
+        self._accepted = linked(self.schema)
+        self._plain = PlainArguments(function, self._signature, name, self._conversion)
+        self.returns = Returns(function, self.name)
+        if limit is not None:
+            _check_limit(limit, name, self._signature)
+
+    @property
+    def options(self) -> dict[str, Any]:
+        """The handler's retry policy, timeout and limit, as workers announce them to the store."""
+        limit = self.limit and {"name": self.limit.name, **self.limit.rules()}
+        return given({"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit})
+
+    def __call__(self, *args: Any, **kwargs: Any) -> R:
+        return self.function(*args, **kwargs)
+
+    def __repr__(self) -> str:
+        return f"<handler {self.name}>"
+
+    def call(self, *args: P.args, **kwargs: P.kwargs) -> Call:
+        """Returns a call of this handler, ready to be submitted: `client.submit(send_invoice.call(invoice_id=7))`.
+
+        Takes the arguments of the function, without the context. Raises UsageError if they do not match the function's signature,
+        or would not reach it unchanged.
+        """
+        if not args and self._conversion is None and self._surely_valid(kwargs):
+            return Call(self.name, kwargs, self.queue).typed(self.returns)
+        given = bind(self._signature, self.name, args, kwargs)
+        values = given if self._conversion is None else self._conversion.dump(given)
+        check_plain(self.function, self._signature, self.name, values)
+        check_args(self._accepted, values, self.name, exact=False)  # the next steps compare the numbers
+        if self._conversion is not None:
+            self._conversion.check(given, values)
+        return Call(self.name, self._plain.dump(values), self.queue).typed(self.returns)
+
+    def invoke(self, ctx: Context, args: dict[str, Any]) -> Any:
+        """Calls the function with the arguments of a job, and with the context if its first parameter is one.
+
+        Raises NoRetry if an argument is missing or does not fit its annotation, because the handler has changed since the submit.
+        """
+        if self._conversion is not None or not self._surely_valid(args):
+            try:
+                args = self._plain.load(args if self._conversion is None else self._conversion.load(args))
+            except UsageError as error:
+                raise NoRetry(f"the job does not fit its handler: {error}") from None
+        try:
+            return self.function(ctx, **args) if self._wants_context else self.function(**args)
+        except TypeError:
+            missing = [name for name in self.schema["required"] if name not in args]
+            if missing:
+                why = f"handler {self.name} needs the argument {missing[0]!r}: give it a default, or redrive with new args"
+                raise NoRetry(f"the job does not fit its handler: {why}") from None
+            raise
+
+
+_RESERVED = frozenset({*vars(Handler), "__wrapped__"})
+
+
+class HandlerOptions(TypedDict, total=False):
+    """The options of `App.handler`, which documents them."""
+
+    name: str | None
+    queue: str | None
+    retry: Retry | None
+    timeout: float | str | timedelta | None
+    isolate: Isolate | None
+    limit: Limit | None
+
+
+def _check_limit(limit: object, handler: str, signature: inspect.Signature) -> None:
+    if not isinstance(limit, Limit):
+        raise UsageError(f"handler {handler}: limit is {quoted(limit)}: give Limit(NAME, running=...)")
+    if limit.key not in {None, "tenant", *signature.parameters}:
+        known = ", ".join([*signature.parameters, "tenant"])
+        raise UsageError(
+            f"handler {handler} has no argument {limit.key!r}, the key of limit {limit.name}: use one of {known}"
+        )
+
+
+def _check_function(function: object) -> None:
+    if not callable(function) or isinstance(function, Handler | type):
+        raise UsageError(
+            f"{quoted(function)} cannot be a handler: write @app.handler(queue=...) above a plain function"
+        )
+    if inspect.isgeneratorfunction(called(function)) or inspect.isasyncgenfunction(called(function)):
+        raise UsageError(f"{quoted(function)} is a generator, whose body would never run: return a value, do not yield")
+    try:
+        kinds = [each.kind for each in inspect.signature(function).parameters.values()]
+    except ValueError:
+        raise UsageError(
+            f"Rota cannot see the parameters of {quoted(function)}: call it from a plain function, and make that the handler. "
+            "An `async def` needs no async_to_sync"
+        ) from None
+    if _dispatches(function) and not wants_context(function):
+        raise UsageError(
+            f"{quoted(function)} uses singledispatch, which needs an argument by position, but a job's arguments are passed by "
+            "name: call it from a plain function, and make that the handler"
+        )
+    if kinds == [inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD]:
+        raise UsageError(
+            f"{quoted(function)} takes only *args and **kwargs, so Rota cannot see the arguments of its jobs: "
+            "name the parameters, or put @functools.wraps(function) above the wrapper in your decorator"
+        )
+
+
+def _dispatches(function: object) -> bool:
+    """Whether a function is the wrapper of `functools.singledispatch`. Other decorators copy its attributes, but not its code."""
+    return getattr(getattr(function, "__code__", None), "co_qualname", "") == "singledispatch.<locals>.wrapper"
+
+
+def _without_resources(function: Callable[..., Any], signature: inspect.Signature, name: str) -> inspect.Signature:
+    """Removes the parameters that a partial has filled and that no job can pass, such as a connection."""
+    kept = dict(signature.parameters)
+    partial_ = inspect.unwrap(function)
+    for key in kept.keys() & partial_.keywords if isinstance(partial_, partial) else ():
+        try:
+            conversion(function, inspect.Signature([kept[key].replace(default=inspect.Parameter.empty)]), name)
+        except UsageError:
+            del kept[key]
+    return signature.replace(parameters=list(kept.values()))

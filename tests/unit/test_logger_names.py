@@ -1,0 +1,20 @@
+"""Users see the names of loggers in log lines, and configure them. So a logger keeps its name when its code moves."""
+
+from importlib import import_module
+
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("module", "logger"),
+    [
+        ("sched.scheduler.queue_depths", "sched.scheduler.depths"),
+        ("workers.breaker_reports", "workers.pipeline"),
+        ("workers.event_loop", "workers.loops"),
+        ("workers.failure_log", "workers.failures"),
+        ("workers.message_upkeep", "workers.pipeline"),
+        ("workers.worker_processes", "workers.family"),
+    ],
+)
+def test_a_module_logs_under_the_name_that_users_know(module, logger):
+    assert import_module(f"rota.{module}").log.name == f"rota.{logger}"
