@@ -56,6 +56,23 @@ class Call(_Typed):
     queue: str | None = None
 
 
+INHERITED = {
+    "queue": "text",
+    "handler": "text",
+    "tenant": "text",
+    "submitter": "text",
+    "args": "jsonb",
+    "policy": "jsonb",
+}
+"""The columns that a job hands to its runs, with their types in Postgres. Dead runs keep them, and a redrive restores them.
+
+The statements of both stores derive from this list. Each name is also a field of `NewJob` and of `Run`.
+docs/contributing/changes.md shows how to add one.
+"""
+INHERITED_BY_HISTORY = tuple(name for name in INHERITED if name != "policy")
+"""Those that history keeps, too. A run that has ended needs no policy."""
+
+
 class NewJob(NamedTuple):
     """A job to be stored.
 

@@ -16,6 +16,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import NO_RESULT, Begun, Death, Dispatch, End, Standing
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
+from rota.sched.model.job import INHERITED
 from rota.sched.model.states import STATES, Outcome, State, is_idle, lose
 
 if TYPE_CHECKING:
@@ -374,7 +375,9 @@ class Run(NamedTuple):
         if args is not None:
             entry["args"] = json.loads(self.args)
         return Run(
-            *self[:9],
+            *self.key,
+            "waiting",
+            **_inherited(self),
             due_at=ready,
             claimed_at=ready,
             expires_at=expiry(ready, self.policy),
@@ -382,7 +385,7 @@ class Run(NamedTuple):
             missed=self.missed,
             errors=self.errors,
             lineage=json.dumps([*json.loads(self.lineage or "[]"), entry]),
-        )._replace(state="waiting", ready_at=ready, args=args or self.args)
+        )._replace(ready_at=ready, args=args or self.args)
 
     def discarded(self, why: str, now: str) -> Run:
         return self.ended("discarded", f"{why}; it died of: {self.reason}", now)
@@ -390,8 +393,13 @@ class Run(NamedTuple):
 
 def claimed(job: Any, tick: str, due: str, now: str) -> Run:
     """A tick of a job as a new run. `job` has the columns of the job."""
-    who = (job.queue, job.handler, job.tenant, job.submitter, job.args, job.policy)
-    return Run(job.id, tick, "waiting", *who, due_at=due, claimed_at=now, expires_at=expiry(due, job.policy))
+    return Run(
+        job.id, tick, "waiting", **_inherited(job), due_at=due, claimed_at=now, expires_at=expiry(due, job.policy)
+    )
+
+
+def _inherited(row: object) -> dict[str, Any]:
+    return {name: getattr(row, name) for name in INHERITED}
 
 
 def never_ran(job: Any, outcome: Outcome, why: str, now: str, tick: str | None = None) -> Run:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.model.job import FORMER, FORMER_SECONDS
+from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.limits import JOB, KEY_LIMIT
 from rota.sched.model.run import KEPT
 
@@ -49,9 +49,29 @@ LIVE_MEMBER = """me as materialized (
 KEY SHARE allows heartbeats. It conflicts with the FOR UPDATE lock that a sweep takes before it declares a member dead.
 """
 
-PAST = """job_id, scheduled_for, queue, handler, tenant, args, attempt, losses, fence, owner, due_at, claimed_at, begun_at,
-  lineage, submitter"""
-"""The columns of a run that `history` and `dead` keep. They keep `errors`, too, but FINISH adds to them first."""
+
+def columns(names: Iterable[str], of: str = "", /, **instead: str) -> str:
+    """SQL for a list of columns, of the row `of` if it is given. `instead` has expressions that replace some of them."""
+    return ", ".join(instead.get(name, f"{of}.{name}" if of else name) for name in names)
+
+
+JOB_TO_RUN = columns(INHERITED)
+"""The columns that a run copies from its job."""
+JOB_TO_HISTORY = columns(INHERITED_BY_HISTORY)
+"""The columns that history copies from a job whose tick ends without a run."""
+
+_ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage")
+PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
+"""The columns of a run that `history` keeps. It keeps `errors`, too, but FINISH adds to them first."""
+
+DEAD_COLUMNS = ("job_id", "scheduled_for", *INHERITED, *_ATTEMPTS, "part", "catchup", "missed")
+DEAD = columns(DEAD_COLUMNS)
+"""The columns of a run that `dead` keeps, besides `errors`. A redrive needs them to restore the run."""
+
+_BURIED = (*DEAD_COLUMNS, "died_at", "reason", "errors")
+DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
+  set ({columns(_BURIED)}) = ({columns(_BURIED, "excluded")})"""
+"""A tick can die twice, for example after a restore from a backup. The later death replaces the earlier one."""
 
 
 def with_error(errors: str, entry: str) -> str:
@@ -66,14 +86,6 @@ def with_error(errors: str, entry: str) -> str:
     when jsonb_array_length({errors}) >= {KEPT} then ({errors} - 1) || jsonb_build_array({stamped})
     else coalesce({errors}, '[]') || jsonb_build_array({stamped}) end"""
 
-
-DEAD = f"{PAST}, part, policy, catchup, missed"
-"""The columns that `dead` keeps. A redrive needs them to restore the run."""
-
-_BURIED = f"{DEAD}, died_at, reason, errors"
-DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
-  set ({_BURIED}) = ({", ".join(f"excluded.{column}" for column in _BURIED.replace(",", " ").split())})"""
-"""A tick can die twice, for example after a restore from a backup. The later death replaces the earlier one."""
 
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""

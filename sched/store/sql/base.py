@@ -43,7 +43,7 @@ _IN_KEYS = sa.and_(
 _LOCK_KEYS = locking(_RUNS.where(_IN_KEYS), t.run)
 _LOCK_FREE_KEYS = locking(_RUNS.where(_IN_KEYS), t.run, skip_locked=True)
 _READ_KEYS = _RUNS.where(_IN_KEYS)
-_KNOWN_KEYS = sa.select(*t.RUN[:2]).where(_IN_KEYS)
+_KNOWN_KEYS = sa.select(t.run.c.job_id, t.run.c.scheduled_for).where(_IN_KEYS)
 _FORGET = Delete(t.run).where(_IN_KEYS)
 _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)

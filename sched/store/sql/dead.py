@@ -11,6 +11,7 @@ from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import covered
 from rota.sched.model.dead import cause_of, mentions
+from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.run import Run, shifted
 from rota.sched.model.selection import RUN_FILTERS, has_args
@@ -68,7 +69,8 @@ class DeadRuns(Base):
     # The statements for `dead.redrive` and `dead.discard`.
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
-        return (yield from self.clock()), len((yield from self._matching(which, t.RUN[:9])))
+        columns = [t.run.c[name] for name in INHERITED]  # rights depend on them
+        return (yield from self.clock()), len((yield from self._matching(which, columns)))
 
     def next_dead(self, which: DeadFilter) -> Steps[list[DeadRow]]:
         rows = yield from self._matching(which, t.RUN, which.portion)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import Sender
-from rota.sched.model.job import KEY_SECONDS, JobRef, repetition
+from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.run import shifted
 from rota.sched.store.apart import apart
@@ -175,7 +175,7 @@ def _row(job: NewJob, now: str) -> dict[str, Any]:
     """The row of a new job."""
     row = {
         **dict.fromkeys(column.name for column in t.job.c),
-        **{name: getattr(job, name) for name in ("id", "queue", "handler", "args", "tenant", "submitter", "name")},
+        **{name: getattr(job, name) for name in ("id", "name", *INHERITED)},
         "policy": t.json_text(job.policy.to_json() if job.policy else None),
         "request": job.request if job.name is not None else None,
         "created_at": now,

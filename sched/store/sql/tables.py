@@ -13,10 +13,13 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.model.job import INHERITED
 from rota.sched.model.run import Run
 from sqlalchemy.dialects.mysql import LONGTEXT
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rota.sched.model.access import Right
 
 VERSION = 2
@@ -89,11 +92,17 @@ def _table(name: str, key: str, required: str, optional: str = "", *more: sa.sch
     )
 
 
+def _except(names: Iterable[str], others: str) -> str:
+    return " ".join(name for name in names if name not in others.split())
+
+
+_JOB_REQUIRED = "queue handler args scheduled_for next_run_at created_at recurring paused held version"
 job = _table(
     "job",
     "id",
-    "queue handler args scheduled_for next_run_at created_at recurring paused held version",
-    "tenant submitter policy schedule name request runs_left missed zone_data ahead paused_by paused_reason paused_at changes",
+    _JOB_REQUIRED,
+    f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left missed zone_data ahead"
+    " paused_by paused_reason paused_at changes",
     sa.Index("rota_job_due", "queue", "recurring", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
 )
@@ -102,12 +111,12 @@ job = _table(
 A schedule is `held` while one of its runs has to end first.
 """
 
-_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
+_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
 run = _table(
     "run",
     "job_id scheduled_for",
-    _REQUIRED,
-    " ".join(name for name in Run._fields[2:] if name not in _REQUIRED.split()),
+    _RUN_REQUIRED,
+    _except(Run._fields, f"job_id scheduled_for {_RUN_REQUIRED}"),
     sa.Index("rota_run_ready", "queue", "ready_at"),
     sa.Index("rota_run_state", "state", "ended_at"),
     sa.Index("rota_run_ended", "ended_at"),

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.store.common.changes import Paused, StoredJob
-from rota.sched.store.postgres.fragments import ASLEEP_UNTIL, WAKE_CHANNEL, late, tick
+from rota.sched.store.postgres.fragments import ASLEEP_UNTIL, JOB_TO_RUN, WAKE_CHANNEL, late, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.fire_schedules import ADVANCE, arrays, cancel_replaced
 from rota.sched.store.transaction import Query, Steps
@@ -53,10 +53,9 @@ from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
 where r.job_id = %(id)s and r.scheduled_for = x.tick and r.state in ('waiting', 'held')
 """
 
-EXTRA = """
-insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, tenant, submitter, args, policy, due_at, claimed_at,
-  ready_at, expires_at)
-select id, %(at)s, part, 'waiting', 0, queue, handler, tenant, submitter, args, policy, %(at)s, %(at)s, %(at)s,
+EXTRA = f"""
+insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, due_at, claimed_at, ready_at, expires_at)
+select id, %(at)s, part, 'waiting', 0, {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
   %(at)s + make_interval(secs => (policy ->> 'expires')::float8)
 from rota.job where id = %(id)s
 """

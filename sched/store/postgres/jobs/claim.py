@@ -22,6 +22,7 @@ from rota.sched.base.ids import partition_of
 from rota.sched.model.attempts import Dispatch
 from rota.sched.store.postgres.fragments import (
     HELD,
+    JOB_TO_RUN,
     LIVE_MEMBER,
     MAX_PAUSE,
     SAME_JOB,
@@ -127,13 +128,13 @@ due as materialized (
 ),
 gone as (
   delete from rota.job j using due x where {SAME_JOB}
-  returning j.id, scheduled_for, part, queue, handler, tenant, submitter, args, policy, next_run_at
+  returning j.id, scheduled_for, part, {JOB_TO_RUN}, next_run_at
 ),
 live as (
-  insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, queue, handler, tenant, submitter, args, policy,
+  insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, limits, ready_at)
   select id, scheduled_for, part, case when limits is null then 'waiting' else 'held' end,
-    case when limits is null then nextval('rota.number') else 0 end, %(member)s, queue, handler, tenant, submitter, args, policy,
+    case when limits is null then nextval('rota.number') else 0 end, %(member)s, {JOB_TO_RUN},
     next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null then {HELD} end
   from (select *, {gates("gone", "id", "false")} as limits from gone offset 0) x
   on conflict do nothing

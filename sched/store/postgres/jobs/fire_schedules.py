@@ -15,14 +15,18 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
+from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
 from rota.sched.store.postgres.fragments import (
     ALONE,
     HELD,
+    JOB_TO_HISTORY,
+    JOB_TO_RUN,
     LIVE_MEMBER,
     REMEMBER,
     SAME_JOB,
     array,
+    columns,
     gates,
     only_alone,
     quoted,
@@ -65,10 +69,10 @@ ALIVE_JOBS = "select job_id::text, count(*)::int from rota.run where job_id = an
 # Applies the plans for due schedules: moves cursors forward, and turns ticks into runs or rows of history.
 ADVANCE = f"""
 with fired as (
-  insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, queue, handler, tenant, submitter, args, policy,
+  insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, catchup, missed, ready_at, limits)
   select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') else 0 end,
-    %(member)s::bigint, queue, handler, tenant, submitter, args, policy, due_at, now(), {expires("due_at")}, catchup, n_missed,
+    %(member)s::bigint, {JOB_TO_RUN}, due_at, now(), {expires("due_at")}, catchup, n_missed,
     case when not free then {HELD} end, limits
   from (
     select y.*, {only_alone("limits")} and not waits as free from (
@@ -82,9 +86,8 @@ with fired as (
   returning *
 ),
 skipped as (
-  insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, queue, handler, tenant, submitter, args, attempt,
-    losses, due_at)
-  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, j.queue, j.handler, j.tenant, j.submitter, j.args, 0, 0, x.at
+  insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
+  select clock_timestamp(), j.id, x.at, 'skipped', x.reason, {columns(INHERITED_BY_HISTORY, "j")}, 0, 0, x.at
   from unnest(%(skip_ids)s::uuid[], %(skip_at)s::timestamptz[], %(skip_reasons)s::text[]) x(id, at, reason)
   join rota.job j on {SAME_JOB}
 ),
@@ -188,6 +191,6 @@ def arrays(plan: TickPlan) -> dict[str, list[Any]]:
         ("move_ids move_next move_due move_runs move_missed move_zone_data", plan.moved),
         ("broken_ids broken_reasons", plan.broken),
     ):
-        columns = list(zip(*sorted(rows, key=itemgetter(0, 1)), strict=True))
-        params |= {name: list(columns[n]) if rows else [] for n, name in enumerate(names.split())}
+        values = list(zip(*sorted(rows, key=itemgetter(0, 1)), strict=True))
+        params |= {name: list(values[n]) if rows else [] for n, name in enumerate(names.split())}
     return params

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
+from rota.sched.model.job import INHERITED
 from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
-from rota.sched.store.postgres.fragments import CAUSE, PAST, WAKE_CHANNEL, tick
+from rota.sched.store.postgres.fragments import CAUSE, JOB_TO_RUN, PAST, WAKE_CHANNEL, columns, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.postgres.selection import conditions, parameters
@@ -66,10 +67,9 @@ REDRIVE = f"""
 with {_LOCKED},
 start as materialized (select greatest(clock_timestamp(), %(ready_from)s::timestamptz) as at),
 again as (
-  insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, tenant, submitter, args, errors, policy,
+  insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, errors,
     lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed)
-  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, k.queue, k.handler, k.tenant,
-    k.submitter, coalesce(%(args)s::jsonb, k.args), k.errors, k.policy,
+  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(INHERITED, "k", args="coalesce(%(args)s::jsonb, k.args)")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)

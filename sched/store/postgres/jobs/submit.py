@@ -14,17 +14,20 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancelled
-from rota.sched.model.job import KEY_SECONDS, JobRef, NewJob, repetition
+from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, NewJob, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.store.apart import apart
 from rota.sched.store.common.on_conflict import take_key
 from rota.sched.store.postgres.fragments import (
     ASLEEP_UNTIL,
     CANCEL_NOTE,
+    JOB_TO_HISTORY,
+    JOB_TO_RUN,
     PAST,
     REMEMBER,
     WAKE_CHANNEL,
     array,
+    columns,
     late,
     quoted,
     sparse,
@@ -41,17 +44,7 @@ if TYPE_CHECKING:
     from rota.sched.base.errors import Refused
     from rota.sched.model.edits import Cancel
 
-_PLAIN = {
-    "id": "uuid",
-    "queue": "text",
-    "handler": "text",
-    "tenant": "text",
-    "submitter": "text",
-    "args": "jsonb",
-    "policy": "jsonb",
-    "tick": "timestamptz",
-    "delay": "float8",
-}
+_PLAIN = {"id": "uuid", **INHERITED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
 _RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_data": "text", "request": "text"}
 """The columns, with their types, for every job, for jobs with a key, and for schedules."""
@@ -86,7 +79,7 @@ QUEUES_ARE_KNOWN = """where not exists (
     select from unnest(%(queue)s::text[]) x(name) where not exists (select from rota.queue q where q.name = x.name))"""
 
 
-def _columns(*, keyed: bool, recurring: bool) -> dict[str, str]:
+def _given(*, keyed: bool, recurring: bool) -> dict[str, str]:
     return {**_PLAIN, **(_KEYED if keyed else {}), **(_RECURRING if recurring else {})}
 
 
@@ -98,21 +91,21 @@ def submit_text(*, keyed: bool, recurring: bool, new_queues: bool | None) -> str
     one, so the planner would plan every submit again. The statement notifies schedulers only if they would sleep past a job's
     due time, because NOTIFY locks the whole database at commit.
     """
-    columns = _columns(keyed=keyed, recurring=recurring)
+    given = _given(keyed=keyed, recurring=recurring)
     own = "schedule, name, zone_data, request, runs_left"
     return f"""
 with input as materialized (
-  select i.* from (select {", ".join(f"%({name})s::{kind}[] as {name}" for name, kind in columns.items())} offset 0) given
-  cross join lateral unnest({", ".join(f"given.{name}" for name in columns)}) i({", ".join(columns)})
+  select i.* from (select {", ".join(f"%({name})s::{kind}[] as {name}" for name, kind in given.items())} offset 0) given
+  cross join lateral unnest({columns(given, "given")}) i({columns(given)})
   {QUEUES_ARE_KNOWN if new_queues is False else ""}
 ),
 {KEYED if keyed else ""}{NEW_QUEUES if new_queues else ""}stored as (
-  insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, submitter, args, policy, created_at
+  insert into rota.job (id, part, next_run_at, scheduled_for, {JOB_TO_RUN}, created_at
     {f", {own}" if recurring else ""})
-  select i.id, get_byte(uuid_send(i.id), 15) %% {PARTITIONS}, i.queue,
+  select i.id, get_byte(uuid_send(i.id), 15) %% {PARTITIONS},
     greatest(coalesce({"i.due, " if recurring else ""}i.tick, clock_timestamp() + make_interval(secs => i.delay)), clock_timestamp()),
     coalesce(i.tick, clock_timestamp() + make_interval(secs => i.delay)),
-    i.handler, i.tenant, i.submitter, i.args, i.policy, clock_timestamp()
+    {columns(INHERITED, "i")}, clock_timestamp()
     {", i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
   from input i
   {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
@@ -201,9 +194,8 @@ select (select count(*) from past), (select count(*) from stopping) + 0 * (selec
 CANCEL_JOB = f"""
 with gone as (delete from rota.job where id = %(id)s returning *),
 remembered as ({REMEMBER})
-insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, queue, handler, tenant, submitter, args, attempt, losses,
-  due_at)
-select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, queue, handler, tenant, submitter, args, 0, 0, next_run_at
+insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
+select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0, next_run_at
 from gone returning 1
 """
 
@@ -306,23 +298,23 @@ def _store(
 ) -> Steps[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
-    params = _arrays(jobs, _columns(**parts), now) | {"always_wake": always_wake}
+    params = _arrays(jobs, _given(**parts), now) | {"always_wake": always_wake}
     rows = yield Query(submit_text(**parts, new_queues=new_queues), params)
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id, _ in rows}
     missed = {job.id: job for job in jobs if job.id not in answers and job.on_conflict == "refuse"}
     if missed:
-        columns = ("id", "scope", "key", "name", "recurring", "submitter")
-        rows = yield Query(KNOWN, _arrays(list(missed.values()), columns))
+        names = ("id", "scope", "key", "name", "recurring", "submitter")
+        rows = yield Query(KNOWN, _arrays(list(missed.values()), names))
         answers |= {job_id: repetition(missed[job_id], *known) for job_id, *known in rows if known[0] is not None}
     return answers
 
 
-def _arrays(jobs: Sequence[NewJob], columns: Iterable[str], now: datetime | None = None) -> dict[str, Any]:
+def _arrays(jobs: Sequence[NewJob], names: Iterable[str], now: datetime | None = None) -> dict[str, Any]:
     """The array parameters for these columns of the jobs."""
     values: dict[str, Sequence[Any]] = dict(zip(NewJob._fields, zip(*jobs, strict=True), strict=True))
     values.update(zip(_TIMING, zip(*[_timing(job, now) for job in jobs], strict=True), strict=True))
     values["policy"] = [Jsonb(each.to_json()) if each else None for each in values["policy"]]
-    return {name: _WRITTEN.get(name, sparse)(values[name]) for name in columns}
+    return {name: _WRITTEN.get(name, sparse)(values[name]) for name in names}
 
 
 _TIMING = ("recurring", "tick", "delay", "schedule", "due", "zone_data")

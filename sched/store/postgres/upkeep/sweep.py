@@ -22,12 +22,14 @@ from rota.sched.model.states import lose
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     DEAD,
+    DEAD_COLUMNS,
     DEATH,
     DIED_AGAIN,
     HELD,
     PAST,
     SAME_RUN,
     WAKE_CHANNEL,
+    columns,
     tick,
     with_error,
 )
@@ -175,7 +177,7 @@ POISON = f"""{_LIVES_ON},
 gone as (delete from rota.run r using x where {SAME_RUN} returning r.*),
 died as (
   insert into rota.dead ({DEAD}, died_at, reason, errors)
-  select {DEAD.replace("attempt, losses", "attempt - 1, losses + 1")}, clock_timestamp(),
+  select {columns(DEAD_COLUMNS, attempt="attempt - 1", losses="losses + 1")}, clock_timestamp(),
     'poison: ' || losses + 1 || ' workers were lost while they ran it', {with_error("r.errors", _WORKER_LOST)} from gone r
   {DIED_AGAIN} returning *
 )

@@ -1,0 +1,102 @@
+"""The columns that a job hands on are listed once, in `INHERITED`. Every table and every type of row has to agree with that list."""
+
+import re
+
+import psycopg
+import pytest
+from rota.sched.model.attempts import End
+from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.edits import Trigger
+from rota.sched.model.job import INHERITED, INHERITED_BY_HISTORY, NewJob
+from rota.sched.model.policy import policy
+from rota.sched.model.run import Run
+from rota.sched.store.postgres import fragments
+from rota.sched.store.sql import tables
+from rota.sched.store.views import COLUMNS, JobRow, RunRow
+from rota.sched.timing.schedule import after, every
+
+from tests.store.stores import on_every_store
+
+REMEDY = "add the column to INHERITED in sched/model/job.py, and to every table: docs/contributing/changes.md"
+NOT_COPIED = {"scheduled_for", "part", "missed"}
+"""Jobs and runs both have these columns, but a claim computes them for each run."""
+
+
+def test_the_tables_of_postgres_have_the_listed_columns(store_url):
+    query = (
+        "select column_name, data_type from information_schema.columns where table_schema = 'rota' and table_name = %s"
+    )
+    with psycopg.connect(store_url) as db:
+        job, run, dead, history = (dict(db.execute(query, [name])) for name in ("job", "run", "dead", "history"))
+    for table, listed in ((run, INHERITED), (dead, INHERITED), (history, INHERITED_BY_HISTORY)):
+        assert (job.keys() & table.keys()) - NOT_COPIED == set(listed), REMEDY
+        assert {(name, kind[name]) for name in listed for kind in (job, table)} <= INHERITED.items()
+    assert dead.keys() == {*fragments.DEAD_COLUMNS, "died_at", "reason", "errors"}
+    assert history.keys() == {*re.findall(r"\w+", fragments.PAST), "ended_at", "outcome", "reason", "errors", "result"}
+
+
+def test_the_tables_of_the_sql_store_have_the_listed_columns():
+    assert {*tables.job.c.keys()} & {*tables.run.c.keys()} - NOT_COPIED == INHERITED.keys(), REMEDY
+
+
+def test_both_stores_have_the_same_columns_for_a_job(store_url):
+    with psycopg.connect(store_url) as db:
+        postgres = {column.name for column in db.execute("select * from rota.job").description}
+    assert postgres ^ {*tables.job.c.keys()} == {"part", "recurring"}, REMEDY
+
+
+def test_the_types_of_rows_have_the_listed_columns():
+    assert {*NewJob._fields} & {*Run._fields} == INHERITED.keys(), REMEDY
+    for kind, row, listed in (
+        ("job", JobRow, INHERITED),
+        ("run", RunRow, INHERITED),
+        ("dead", RunRow, INHERITED_BY_HISTORY),
+        ("history", RunRow, INHERITED_BY_HISTORY),
+    ):
+        assert {*listed} <= {*COLUMNS[kind].split()} <= row.__annotations__.keys(), "add it to sched/store/views.py"
+
+
+def submitted(house, **fields):
+    """Submits a job with its own value in each text column. Returns its id and the values that the list of jobs shows."""
+    texts = {name: f"my-{name}" for name, kind in INHERITED.items() if kind == "text"}
+    job = house.job(**texts | {"submitter": None, "policy": policy(None, "7s", None, None)} | fields)
+    house.submit(job)
+    row = house.future(job.id)
+    assert {name: row[name] for name in texts} == {name: getattr(job, name) for name in texts}
+    return job.id, {name: row[name] for name in INHERITED}
+
+
+def has(row, values):
+    return all(row[name] == values[name] for name in INHERITED if name in row or name in INHERITED_BY_HISTORY)
+
+
+@on_every_store
+@pytest.mark.parametrize("origin", ["job", "tick", "trigger"])
+def test_a_run_keeps_the_columns_of_its_job_through_death_and_redrive(place, origin):
+    house = place.house
+    job_id, values = submitted(house, **{} if origin == "job" else {"when": every("1h", max_runs=1)})
+    if origin == "tick":
+        house.bed.pass_time(3601)
+    elif origin == "trigger":
+        house.change(job_id, Trigger("ann"))
+    scheduler, worker = house.join(), house.join("worker")
+    for end, kind in (("dead", "dead"), ("succeeded", "history")):
+        (dispatch,) = house.claim(scheduler)
+        assert has(*house.find("run"), values)
+        (begun,) = house.begin(worker, dispatch)
+        house.run(house.store.settle([End(begun.key, begun.fence, end)]))
+        assert has(*house.find(kind), values)
+        house.run(house.store.redrive(DeadFilter(keys=[begun.key]), Redrive("ann")))
+
+
+@on_every_store
+def test_a_tick_that_never_runs_keeps_the_columns_of_its_job(place):
+    house = place.house
+    cancelled, values = submitted(house, when=after("1d"))
+    house.cancel(cancelled)
+    submitted(house, when=every("1h", misfire="skip"))
+    house.bed.pass_time(3 * 3600)
+    house.claim(house.join())
+    rows = house.find("history")
+    assert {row["outcome"] for row in rows} == {"cancelled", "skipped"}
+    assert all(has(row, values) for row in rows)
