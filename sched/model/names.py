@@ -53,7 +53,7 @@ def latest(announced: Sequence[Announced], names: Iterable[str] | None) -> dict[
         if rows:
             first, *others = rows
             rivals = sorted(each.app for each in others if each.seen_at > first.seen_at - LATELY)
-            found[given] = HandlerRow(name, *first[1:5], rivals, first.queues)
+            found[given] = HandlerRow(name, first.app, first.queue, first.schema, first.options, rivals, first.queues)
     return found
 
 

@@ -186,7 +186,7 @@ MUTATIONS = (
     Mutation(
         "adoption-only-after-a-death",
         4,
-        (Edit(DUTIES, "if not turn or turn == [(False, [])]:", "if not turn or not turn[0][1]:"),),
+        (Edit(DUTIES, "if not (scan or dead):", "if not dead:"),),
         (CONFORMANCE + "test_unconfirmed_runs_of_a_scheduler_that_left_are_adopted",),
     ),
     Mutation(
@@ -461,7 +461,7 @@ MUTATIONS = (
     Mutation(
         "recovery-only-after-a-death",
         11,
-        (Edit(DUTIES, "if not turn or turn == [(False, [])]:", "if not turn or not turn[0][1]:"),),
+        (Edit(DUTIES, "if not (scan or dead):", "if not dead:"),),
         (CONFORMANCE + "test_runs_of_a_worker_that_left_are_recovered",),
     ),
     Mutation(

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import Death
 from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.limits import JOB, KEY_LIMIT
 from rota.sched.model.run import KEPT
@@ -158,6 +160,12 @@ def late(at: str, condition: str) -> str:
 DEATH = f"job_id::text, {tick('scheduled_for')}, reason"
 """The columns of a `Death`, read from a row of `dead`."""
 
+
+def deaths(rows: Iterable[tuple[str, str, str]]) -> list[Death]:
+    """Reads rows that have the columns DEATH."""
+    return [Death(RunKey(job_id, at), reason) for job_id, at, reason in rows]
+
+
 OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
     handler = split_part(%(handler)s, '.', 2)
     and queue in (select s.queue from rota.served s where s.app = split_part(%(handler)s, '.', 1))))"""
@@ -176,12 +184,17 @@ _WORDS = f"btrim(regexp_replace(left(reason, 200), '{_SPACES}', ' ', 'g'))"
 CAUSE = f"coalesce(nullif(regexp_replace({_WORDS}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
 """The cause of a dead run, as `rota.sched.model.dead.cause_of` returns it."""
 
-SAME_RUN = "(r.job_id, r.scheduled_for) >= (x.id, x.tick) and (r.job_id, r.scheduled_for) <= (x.id, x.tick)"
-"""Matches run `r` with the key in `x`, in a form that leaves the planner only a lookup by primary key.
 
-With `=`, the planner can choose a scan of the whole index. It did so after an ANALYZE of a nearly empty table that grew later:
-128 of 20,000 runs took 2 s instead of 2 ms.
-"""
+def same_run(row: str) -> str:
+    """SQL that matches run `r` with the `id` and `tick` of a row, in a form that leaves the planner only a lookup by primary key.
+
+    With `=`, the planner can choose a scan of the whole index. It did so after an ANALYZE of a nearly empty table that grew later:
+    128 of 20,000 runs took 2 s instead of 2 ms.
+    """
+    return f"(r.job_id, r.scheduled_for) >= ({row}.id, {row}.tick) and (r.job_id, r.scheduled_for) <= ({row}.id, {row}.tick)"
+
+
+SAME_RUN = same_run("x")
 
 SAME_JOB = "j.id >= x.id and j.id <= x.id"
 """Matches job `j` with the id in `x`, in the same form. With `=`, a new store claimed its first 20,000 jobs at 350/s."""

@@ -69,7 +69,7 @@ class Changes(Base):
         row: Any = rows[0]
         now = yield from self.now()
         states = yield Query(sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None)))
-        values = {name: getattr(row, name) for name in StoredJob._fields[2:]}
+        values = {name: getattr(row, name) for name in StoredJob._fields if name not in {"now", "live"}}
         for name in ("args", "schedule", "policy", "changes"):
             values[name] = json.loads(values[name] or "null")
         for name in ("created_at", "scheduled_for", "next_run_at"):

@@ -55,7 +55,7 @@ class FireSchedules(Base):
         now, j, cancelled = rfc3339(ticks.now), t.job.c, 0
         for job_id, at in sorted(ticks.replaced):
             cancelled += (yield from self.cancel_runs(job_id, replaced_by(at), now, running=True))[0]
-        ids = {each[0] for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
+        ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
         rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
         jobs, limits = {row.id: row for row in rows}, (yield from self.known_limits()).values()
         new = []

@@ -36,7 +36,7 @@ class Overdue(Base):
 
     @staticmethod
     def expecting(after: str, now: str) -> Steps[list[Expecting]]:
-        known = {row.job_id: Expected(*row[1:]) for row in (yield Query(sa.select(t.expected)))}
+        known = {job_id: Expected(*rest) for job_id, *rest in (yield Query(sa.select(t.expected)))}
         jobs = {row.id: row for row in (yield Query(sa.select(t.job).where(t.job.c.id.in_(EXPECTING))))}
         r = t.run.c
         mine = (r.state == "succeeded", r.ended_at > after, r.ended_at <= now, r.job_id.in_(EXPECTING))

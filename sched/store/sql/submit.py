@@ -132,7 +132,7 @@ class Submits(Base):
         rows = yield Query(
             sa.select(r.reason, r.ended_at).where(r.job_id == job_id, r.state == "cancelled", never).limit(1)
         )
-        return f"{rows[0][0]} ({rows[0][1]})" if rows else None
+        return next((f"{reason} ({ended_at})" for reason, ended_at in rows), None)
 
     def _may_change(self, job_id: str, job: NewJob) -> Steps[bool]:
         """Whether the submitter of a new job may change the stored job that has its name."""

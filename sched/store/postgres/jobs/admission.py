@@ -125,7 +125,7 @@ class Admission:
 
     @staticmethod
     def known_limits() -> Steps[dict[str, StoredLimit]]:
-        return {row[0]: StoredLimit(*row) for row in (yield Query(LIMITS))}
+        return {name: StoredLimit(name, *rest) for name, *rest in (yield Query(LIMITS))}
 
     @staticmethod
     def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
@@ -169,7 +169,7 @@ class Admission:
         if turns.take:
             numbers = {"lanes": [lane.limits for lane in turns.take], "numbers": list(turns.take.values())}
             rows = yield Query(ADMIT, {"member": me.member, **numbers})
-        found = [Dispatch(*row) for row in rows if row[0]]
+        found = [Dispatch(number, *run) for number, *run in rows if number]
         full, again = len(lanes) == MOST_LANES, len(found) < len(rows)
         me.any_held, me.last_lane = bool(lanes or me.last_lane), lanes[-1].limits if full else ""
         me.turn_at = time.monotonic() + (0.0 if full or again or len(rows) >= most else turns.wait)

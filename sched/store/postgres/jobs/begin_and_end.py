@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey
-from rota.sched.model.attempts import NO_RESULT, Begins, Begun, Death, End, Standing
+from rota.sched.model.attempts import NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
 from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
@@ -22,7 +22,9 @@ from rota.sched.store.postgres.fragments import (
     WAKE_CHANNEL,
     array,
     covers,
+    deaths,
     quoted,
+    same_run,
     sparse,
     tick,
     with_error,
@@ -93,7 +95,7 @@ with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, r.unknown_since as since,
     (select max(h.seen_at) from rota.handler h where h.name = r.handler) as seen_at
   from {_REFS} m(id, tick, dispatch)
-  join rota.run r on {SAME_RUN.replace("x.", "m.")} and r.dispatch = m.dispatch
+  join rota.run r on {same_run("m")} and r.dispatch = m.dispatch
   where r.state in ('waiting', 'retrying')
   for update of r skip locked
 ),
@@ -115,15 +117,17 @@ select {DEATH} from gone
 """
 
 # The statements for ends. Each is fenced: it changes only runs that are running under the given fences. It returns their positions in
-# the batch, and the limits of the runs that have given up their slot.
+# the batch, and the limits of the runs that have given up their slot. `free` is the condition that skips locked runs, or nothing.
 
-FINISH = f"""
+
+def _finish(free: str) -> str:
+    return f"""
 with gone as (
   delete from rota.run r
   using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[],
     %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[])
     with ordinality x(id, tick, xfence, outcome, reason, result, error, n)
-  where {_FREE} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+  where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   returning r.*, x.outcome, x.reason, x.result, x.error, x.n
 ),
 past as (
@@ -142,8 +146,10 @@ died as (
 select n, limits from gone
 """
 
+
 # A run waits for its retry in the store, and its message is no longer valid, if the worker says so or if a limit applies to it.
-RETURN = f"""
+def _return(free: str) -> str:
+    return f"""
 update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
   state = case x.kind when 'release' then 'waiting' else 'retrying' end, owner = null, fence = null,
   attempt = r.attempt - case x.kind when 'retry' then 0 else 1 end,
@@ -152,22 +158,29 @@ update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
   ready_at = case when x.again then clock_timestamp() + make_interval(secs => x.seconds) end
 from (
   select y.*, y.redispatch or (y.kind <> 'release' and exists (
-    select from rota.run r join rota.limits l on {covers("r")} where {SAME_RUN.replace("x.", "y.")})) as again
+    select from rota.run r join rota.limits l on {covers("r")} where {same_run("y")})) as again
   from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(errors)s::jsonb[],
     %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
-where {_FREE} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running'
+where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
   and not r.cancel_requested
 returning x.n, r.limits
 """
 
-KEEP = f"""
+
+def _keep(free: str) -> str:
+    return f"""
 update rota.run r set
   checkpoint = case x.kind when 'checkpoint' then x.value else r.checkpoint end,
   progress = case x.kind when 'progress' then x.value || jsonb_build_object('at', {tick("clock_timestamp()")}) else r.progress end
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(results)s::jsonb[])
   with ordinality x(id, tick, xfence, kind, value, n)
-where {_FREE} and {SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
+where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
 """
+
+
+FINISH, RETURN, KEEP = (statement(f"{_FREE} and ") for statement in (_finish, _return, _keep))
+_WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep("")}
+"""The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `_FREE`."""
 
 PARDON = f"""
 update rota.run r set losses = r.losses - 1
@@ -175,9 +188,11 @@ from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[]) x(i
 where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
 """
 
-# This updates only today's table, because older days may have been exported already. Repeating it adds no second error.
-APPEND = f"""
-update TODAY h set reason = coalesce(h.reason, x.reason),
+
+def _append_to(today: str) -> str:
+    """Updates only today's table of history, because older days may have been exported already. Repeating it adds no second error."""
+    return f"""
+update {today} h set reason = coalesce(h.reason, x.reason),
   result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
   errors = {with_error("h.errors", "x.error")}
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
@@ -187,16 +202,14 @@ where h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.f
     or x.error is not null and not coalesce(h.errors @> '[{{"after_commit": true}}]', false))
 """
 
+
 _STATEMENTS = {
     **dict.fromkeys(("succeeded", "dead", "cancelled"), FINISH),
     **dict.fromkeys(("retry", "snooze", "release"), RETURN),
     **dict.fromkeys(("checkpoint", "progress"), KEEP),
-    "completed": APPEND,
     "pardon": PARDON,
 }
-
-_WAITING = {statement: statement.replace(f"{_FREE} and ", "") for statement in (FINISH, RETURN, KEEP)}
-"""The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `_FREE`."""
+"""The statement for each kind of end, except `completed`, whose table depends on the day."""
 
 OWNED = f"""
 select {_KEY}, r.fence, r.attempt, r.cancel_requested
@@ -227,7 +240,7 @@ class BeginAndEnd:
         )
         if not rows:
             raise Superseded(f"worker {member} was declared dead and cannot begin runs")
-        begun = [Begun(refs[row[1] - 1][0], *row[2:]) for row in rows if row[1] is not None]
+        begun = [Begun(refs[n - 1][0], *run) for _, n, *run in rows if n is not None]
         if len(begun) == len(refs):
             return Begins(begun, {})
         taken = {b.key for b in begun}
@@ -270,11 +283,11 @@ def _refuse(
     }
     unknown = [ref for ref in refs if handlers is not None and _is_unknown(refused[ref[0]], handlers)]
     rows = (yield Query(UNKNOWN, {**_refs(unknown), "after": unknown_after})) if unknown else []
-    deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in rows]
+    died = deaths(rows)
     pause = pause_without_handler(unknown_after)
     refused |= {key: refused[key]._replace(seconds=max(pause, refused[key].seconds)) for key, _ in unknown}
-    refused |= {death.key: Standing(None) for death in deaths}
-    return Begins(begun, refused, len(expired), deaths)
+    refused |= {death.key: Standing(None) for death in died}
+    return Begins(begun, refused, len(expired), died)
 
 
 def _could_begin(run: Standing, dispatch: int) -> bool:
@@ -282,7 +295,7 @@ def _could_begin(run: Standing, dispatch: int) -> bool:
 
 
 def _could_end(run: Standing, end: End) -> bool:
-    stopped = run.cancel_requested and _STATEMENTS[end.kind] is RETURN
+    stopped = run.cancel_requested and _STATEMENTS.get(end.kind) is RETURN
     return run.state == "running" and run.fence == end.fence and not stopped
 
 
@@ -292,9 +305,13 @@ def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
 
 def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     batches: defaultdict[str, list[End]] = defaultdict(list)
+    late = []
     for end in sorted(ends, key=lambda end: end.key):  # the order in which rows are locked
-        batches[_STATEMENTS[end.kind]].append(end)
-    yield from _append([end for end in batches.pop(APPEND, ()) if any(end[3:6])])
+        if end.kind != "completed":
+            batches[_STATEMENTS[end.kind]].append(end)
+        elif end.reason or end.result or end.error:
+            late.append(end)
+    yield from _append(late)
     if pardons := batches.pop(PARDON, None):
         yield Query(PARDON, _ends(pardons))
     missing: dict[RunKey, End] = {}
@@ -303,7 +320,7 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
         batch = batches[statement]
         rows = yield Query(_WAITING[statement] if any(end.waits for end in batch) else statement, _ends(batch))
         if len(rows) < len(batch):
-            stored = {batch[row[0] - 1].key for row in rows}
+            stored = {batch[n - 1].key for n, _ in rows}
             missing |= {end.key: end for end in batch if end.key not in stored}
         limits = "".join(each or "" for _, each in rows)
         if JOB in limits:  # a schedule may wait for this
@@ -318,14 +335,15 @@ def _append(late: list[End]) -> Steps[None]:
     if late:
         ((table,),) = yield Query(TODAY_TABLE)
         if table:
-            yield Query(APPEND.replace("TODAY", table), _ends(late))
+            yield Query(_append_to(table), _ends(late))
 
 
 def _standings(keys: list[RunKey]) -> Steps[tuple[dict[RunKey, Standing], list[RunKey]]]:
     """The current state of runs, and the runs that are too late to begin."""
     rows = yield Query(STANDINGS, _keys(keys))
-    found = {RunKey(*row[:2]): Standing(*row[2:-1]) for row in rows}
-    return {key: found.get(key, Standing(None)) for key in keys}, [RunKey(*row[:2]) for row in rows if row[-1]]
+    found = {RunKey(job_id, at): Standing(*run) for job_id, at, *run, _ in rows}
+    late = [RunKey(job_id, at) for job_id, at, *_, too_late in rows if too_late]
+    return {key: found.get(key, Standing(None)) for key in keys}, late
 
 
 def _keys(keys: Collection[RunKey]) -> dict[str, Any]:

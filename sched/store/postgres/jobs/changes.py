@@ -68,17 +68,18 @@ select count(pg_notify('{WAKE_CHANNEL}', {late("j.next_run_at", _LATE)})) from r
 where j.id = %(id)s and (%(at_once)s or j.next_run_at < {ASLEEP_UNTIL} or (not j.paused and {_LATE}))
 """
 
-LOCK_PAUSE = f"""
-select clock_timestamp(), paused, paused_by, {tick("paused_at")}, paused_reason from rota.{{table}} where {{key}} = %(id)s for update
-"""
-WRITE_PAUSE = """
-update rota.{table} set paused = %(paused)s, paused_by = %(by)s, paused_at = %(at)s, paused_reason = %(reason)s{due}
-where {key} = %(id)s
-"""
+_PAUSE = f"clock_timestamp(), paused, paused_by, {tick('paused_at')}, paused_reason"
+LOCK_QUEUE_PAUSE = f"select {_PAUSE} from rota.queue where name = %(id)s for update"
+LOCK_JOB_PAUSE = f"select {_PAUSE} from rota.job where id = %(id)s for update"
+
+_SET_PAUSE = "paused = %(paused)s, paused_by = %(by)s, paused_at = %(at)s, paused_reason = %(reason)s"
+PAUSE_QUEUE = f"update rota.queue set {_SET_PAUSE} where name = %(id)s"
 # A tick that became late during the pause is due now: claims do not read older times, and `expires` should count from here.
-_DUE = ", next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end"
-JOB = {"table": "job", "key": "id", "due": _DUE}
-QUEUE = {"table": "queue", "key": "name", "due": ""}
+PAUSE_JOB = f"""
+update rota.job set {_SET_PAUSE},
+  next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end
+where id = %(id)s
+"""
 
 
 class Changes:
@@ -119,11 +120,11 @@ class Changes:
 
     @staticmethod
     def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
-        rows = yield Query(LOCK_PAUSE.format(**(QUEUE if queue else JOB)), {"id": name})
-        return (rows[0][0], Paused(*rows[0][1:])) if rows else None
+        rows = yield Query(LOCK_QUEUE_PAUSE if queue else LOCK_JOB_PAUSE, {"id": name})
+        return next(((now, Paused(*pause)) for now, *pause in rows), None)
 
     @staticmethod
     def write_pause(name: str, state: Paused, *, queue: bool) -> Steps[None]:
-        yield Query(WRITE_PAUSE.format(**(QUEUE if queue else JOB)), {"id": name, **state._asdict()})
+        yield Query(PAUSE_QUEUE if queue else PAUSE_JOB, {"id": name, **state._asdict()})
         if queue and not state.paused:
             yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")

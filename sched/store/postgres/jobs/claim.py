@@ -67,8 +67,11 @@ def expires(due: str) -> str:
 
 _LANES = "unnest(%(parts)s::smallint[], %(queues)s::text[], %(lows)s::timestamptz[])"
 
-_SINCE = "case when {0} <= now() then greatest({0}, '0001-01-02') end"
-"""SQL for the time when a lane's first row became due, or null if it is not due. Python's dates start in year 1."""
+
+def _since(at: str) -> str:
+    """SQL for the time when a lane's first row became due, or null if it is not due. Python's dates start in year 1."""
+    return f"case when {at} <= now() then greatest({at}, '0001-01-02') end"
+
 
 _SOON = "(select now() + interval '1 min')"
 """SQL for the end of the time that a poll reads. Without an end, Postgres compares a whole index page in each lane."""
@@ -107,7 +110,7 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
   exists (
     select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
       and not exists (select from rota.run r where r.job_id = j.id)),
-  (select json_agg(json_build_array(part, queue, {_SINCE.format("due")}, {_SINCE.format("ready")}))
+  (select json_agg(json_build_array(part, queue, {_since("due")}, {_since("ready")}))
    from head where least(due, ready) <= now()),
   (select json_object_agg(name, cap) from rota.queue where not paused),
   array(select id from rota.member where kind = 'scheduler' and state = 'live'),
@@ -267,12 +270,12 @@ def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int) -> Ste
     rows = yield Query(statement, {"member": me.member, "limit": limit, "per_lane": per_lane, **_lanes(walk)})
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
-    now = rows[0][0]
-    taken = [row for row in rows if row[1] is not None]
-    book.walked(walk, [((partition_of(row[3]), row[5]), row[1]) for row in taken], now, limit, per_lane)
+    now, *_ = rows[0]
+    taken = [(Dispatch(*run), due_at) for _, due_at, *run in rows if due_at is not None]
+    book.walked(walk, [((partition_of(run.job_id), run.queue), due_at) for run, due_at in taken], now, limit, per_lane)
     me.moved = me.moved or bool(taken)
-    me.taken += [Dispatch(*row[2:]) for row in taken if row[2]]
-    if any(not row[2] for row in taken):
+    me.taken += [run for run, _ in taken if run.dispatch]
+    if any(not run.dispatch for run, _ in taken):  # held runs have no number
         me.any_held, me.turn_at = True, 0.0
 
 

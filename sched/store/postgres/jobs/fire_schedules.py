@@ -156,17 +156,17 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     rows = yield Query(FIRE, params)
     if not rows:
         raise Superseded(f"scheduler {me.member} was taken for dead: it claims nothing")
-    now = rows[0][0]
-    rows = [row[1:] for row in rows if row[1] is not None]
+    now, *_ = rows[0]
+    rows = [(queue, *rest) for _, queue, *rest in rows if queue is not None]
     if me.any_free:
         rows += yield Query(FREE, params)
-    jobs, plan = [Due(*row[3:]) for row in rows], TickPlan(now)
+    jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
     live: dict[str, int] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
         live = dict((yield Query(ALIVE_JOBS, {"ids": taking_turns})))
     for job in jobs:
         plan.add(job, live=live.get(job.job_id, 0))
-    return plan, [((0, row[0]), row[1]) for row in rows if not row[2]] if rows else None
+    return plan, [((0, queue), due_at) for queue, due_at, held, *_ in rows if not held] if rows else None
 
 
 def cancel_replaced(plan: TickPlan) -> Steps[int]:

@@ -33,11 +33,15 @@ select queue, app, clock_timestamp() from unnest(%s::text[]) q(queue), unnest(%s
 on conflict (queue, app) do update set seen_at = excluded.seen_at
 """
 
-_RECENT = "(%(age)s::interval is null or {0}.seen_at > clock_timestamp() - %(age)s::interval)"
+
+def _recent(row: str) -> str:
+    return f"(%(age)s::interval is null or {row}.seen_at > clock_timestamp() - %(age)s::interval)"
+
+
 ANNOUNCED = f"""
 select h.name, h.app, h.queue, h.args_schema, h.options, h.seen_at,
-  array(select s.queue from rota.served s where s.app = h.app and {_RECENT.format("s")} order by s.queue)
-from rota.handler h where {_RECENT.format("h")} and (%(names)s::text[] is null or h.name = any(%(names)s::text[]))
+  array(select s.queue from rota.served s where s.app = h.app and {_recent("s")} order by s.queue)
+from rota.handler h where {_recent("h")} and (%(names)s::text[] is null or h.name = any(%(names)s::text[]))
 order by h.seen_at desc, h.app
 """
 

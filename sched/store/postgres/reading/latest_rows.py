@@ -35,9 +35,9 @@ from (select coalesce(%(until)s::timestamptz, clock_timestamp()) as at) now
 def latest(kind: RowKind, which: Filter) -> str:
     """The latest rows of a kind as a table expression, or the latest before `until`."""
 
-    def rows(table: str, column: str, before: str = "%(until)s", where: str = "true", order: str = "") -> str:
+    def rows(table: str, column: str, before: str = "%(until)s", where: str = "true", most: str = f"{RECENT}") -> str:
         until = "" if which.until is None else f" and {column} <= {before}"
-        return f"(select * from rota.{table} where {where}{until} order by {order or column} desc limit {RECENT})"
+        return f"(select * from rota.{table} where {where}{until} order by {column} desc limit {most})"
 
     if kind == "job":
         return f"{rows('job', 'id', _LAST_ID)} job"
@@ -50,9 +50,8 @@ def latest(kind: RowKind, which: Filter) -> str:
     if kind == "run":
         held = f"(select * from rota.run where ready_at = {HELD} limit {RECENT})"
         return f"({rows('run', 'claimed_at', where=f'ready_at is distinct from {HELD}')} union all {held}) run"
-    of_queue = rows("dead", "died_at", where="queue = q.name").replace(
-        f"limit {RECENT}", f"limit greatest(100, {RECENT} / (select count(*) from {_QUEUES} n))"
-    )
+    share = f"greatest(100, {RECENT} / (select count(*) from {_QUEUES} n))"
+    of_queue = rows("dead", "died_at", where="queue = q.name", most=share)
     return f"(select d.* from {_QUEUES} q cross join lateral {of_queue} d) dead"
 
 

@@ -15,8 +15,6 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from rota.sched.base.ids import RunKey
-from rota.sched.model.attempts import Death
 from rota.sched.model.run import DOUBTS, LOST_MESSAGES, STEP_SECONDS
 from rota.sched.model.states import lose
 from rota.sched.store.postgres.fragments import (
@@ -30,6 +28,7 @@ from rota.sched.store.postgres.fragments import (
     SAME_RUN,
     WAKE_CHANNEL,
     columns,
+    deaths,
     tick,
     with_error,
 )
@@ -38,6 +37,8 @@ from rota.sched.store.values import Swept
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+
+    from rota.sched.base.ids import RunKey
 
 PORTION = 5000
 """The most runs that one sweep moves."""
@@ -213,7 +214,8 @@ class Sweep:
         Nothing else declares members dead. If there is nothing to do, a sweep is a single statement.
         """
         turn = yield Query(TURN, {"lease": lease, "after": after})
-        if not turn or turn == [(False, [])]:
+        scan, dead = turn[0] if turn else (False, [])
+        if not (scan or dead):
             return Swept()
         found = yield Query(LOST, {"empty": list(empty), "after": after})
         moves: dict[str, Rows] = defaultdict(list)
@@ -224,10 +226,10 @@ class Sweep:
             done[event] = yield Query(_MOVES[event], _named(refs, event))
         if len(found) == PORTION or sum(map(len, done.values())) < len(found):
             yield Query(AGAIN)  # the next sweep takes the rest
-        if turn[0][1] or any(done.values()):  # other schedulers have new partitions, or runs to publish
+        if dead or any(done.values()):  # other schedulers have new partitions, or runs to publish
             yield Query(f"notify {WAKE_CHANNEL}")
-        deaths = [Death(RunKey(*row[:2]), *row[2:]) for row in done["poison"]]
-        return Swept.of(turn[0][1], {event: len(rows) for event, rows in done.items()}, deaths)
+        died = deaths(done["poison"])
+        return Swept.of(dead, {event: len(rows) for event, rows in done.items()}, died)
 
     @transaction(pinned=True)
     def redispatch(self, refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
