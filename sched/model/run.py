@@ -17,7 +17,7 @@ from rota.sched.model.attempts import NO_RESULT, Begun, Death, Dispatch, End, St
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
-from rota.sched.model.states import STATES, Outcome, State, is_idle, lose
+from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -111,13 +111,7 @@ class Run(NamedTuple):
 
     def late(self, now: str) -> bool:
         """Whether it is too late to begin the run."""
-        match state := self.live_state:
-            case "waiting" | "retrying" | "held":
-                return self.expires_at is not None and self.expires_at <= now
-            case "running" | None:
-                return False
-            case _:
-                assert_never(state)
+        return is_pending(self.live_state) and self.expires_at is not None and self.expires_at <= now
 
     # From its claim to a worker.
 
@@ -249,15 +243,9 @@ class Run(NamedTuple):
 
     def cancelled(self, why: str, now: str, *, running: bool) -> Run:
         """A user cancels the run. With `running`, a running one gets a stop request. Otherwise it continues."""
-        match state := self.live_state:
-            case "waiting" | "retrying" | "held" | None:
-                return self.ended("cancelled", why, now)
-            case "running":
-                return (
-                    self._replace(cancel_requested=True, cancel_reason=self.cancel_reason or why) if running else self
-                )
-            case _:
-                assert_never(state)
+        if is_pending(self.live_state) or not self.live:
+            return self.ended("cancelled", why, now)
+        return self._replace(cancel_requested=True, cancel_reason=self.cancel_reason or why) if running else self
 
     # Recovery.
 

@@ -3,11 +3,17 @@
 A tick is in exactly one table at a time: in `job` (the future), in `run` (the present, in one of STATES), in `dead`, or in
 `history` (the past, with one of OUTCOMES). Tests compare the store's check constraint with STATES, and the diagram in
 docs/explanation/protocol.md with TRANSITIONS.
+
+Each group of states has a function that matches all states, so mypy asks whether a new state belongs to it. SQL takes its lists of
+states from these functions (`states_that`).
 """
 
 from __future__ import annotations
 
-from typing import Literal, assert_never, get_args
+from typing import TYPE_CHECKING, Literal, assert_never, get_args
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 State = Literal["waiting", "running", "retrying", "held"]
 Outcome = Literal["succeeded", "dead", "cancelled", "skipped", "expired", "discarded"]
@@ -56,6 +62,64 @@ def is_idle(state: State | None) -> bool:
             return False
         case _:
             assert_never(state)
+
+
+def is_pending(state: State | None) -> bool:
+    """Whether a run in this state is alive, but no worker executes it. It can expire, and a cancel ends it at once."""
+    match state:
+        case "waiting" | "retrying" | "held":
+            return True
+        case "running" | None:
+            return False
+        case _:
+            assert_never(state)
+
+
+def is_admitted(state: State) -> bool:
+    """Whether a run in this state has passed its limits. It has to pass them again if they change."""
+    match state:
+        case "waiting" | "running" | "retrying":
+            return True
+        case "held":
+            return False
+        case _:
+            assert_never(state)
+
+
+def takes_slot(state: State) -> bool:
+    """Whether a run in this state counts for its limits, unless it waits for a scheduler to publish it."""
+    match state:
+        case "waiting" | "running":
+            return True
+        case "retrying" | "held":
+            return False
+        case _:
+            assert_never(state)
+
+
+def is_under_way(state: State) -> bool:
+    """Whether a run in this state is in an attempt or between two. If runs must not overlap, no other run of its job is admitted."""
+    match state:
+        case "running" | "retrying":
+            return True
+        case "waiting" | "held":
+            return False
+        case _:
+            assert_never(state)
+
+
+def follows_claim(state: State) -> bool:
+    """Whether a tick can have this state right after its claim."""
+    return any("job" in origins and state == destination for origins, destination in TRANSITIONS.values())
+
+
+def states_that(belongs: Callable[[State], bool]) -> tuple[State, ...]:
+    """The states of a group.
+
+    >>> states_that(is_idle)
+    ('waiting', 'retrying')
+    """
+    return tuple(filter(belongs, STATES))
 
 
 def lose(losses: int, *, cancel_requested: bool) -> Literal["lose", "cancel", "poison"]:

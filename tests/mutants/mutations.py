@@ -272,7 +272,7 @@ MUTATIONS = (
     Mutation(
         "collector-ignores-the-state",
         8,
-        (Edit(DUTIES, "r.dispatch = x.dispatch and r.state in ('waiting', 'retrying')", "r.dispatch = x.dispatch"),),
+        (Edit(DUTIES, "r.dispatch = x.dispatch and r.{IDLE}", "r.dispatch = x.dispatch"),),
         (CONFORMANCE + "test_a_dead_letter_of_a_running_run_is_ignored",),
     ),
     Mutation(
@@ -588,7 +588,7 @@ MUTATIONS = (
     Mutation(
         "a-retry-keeps-its-slot",
         0,
-        (Edit(TURNS, "and ready_at is null and state <> 'retrying'", ""),),
+        (Edit(TURNS, "and ready_at is null and {state_that(takes_slot)}", ""),),
         (CONFORMANCE + "test_a_retry_gives_up_its_slot_and_waits_for_another_one",),
     ),
     Mutation(
@@ -640,10 +640,10 @@ MUTATIONS = (
         (
             Edit(
                 WORKING,
-                "r.expires_at <= clock_timestamp() and r.state <> 'running', false)",
+                "r.expires_at <= clock_timestamp() and r.{PENDING}, false)",
                 "r.expires_at <= clock_timestamp(), false)",
             ),
-            Edit(WORKING, "{SAME_RUN} and r.state <> 'running' and r.expires_at", "{SAME_RUN} and r.expires_at"),
+            Edit(WORKING, "{SAME_RUN} and r.{PENDING} and r.expires_at", "{SAME_RUN} and r.expires_at"),
         ),
         (CONFORMANCE + "test_a_running_run_does_not_expire_but_its_retry_does",),
     ),

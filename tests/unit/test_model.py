@@ -2,9 +2,11 @@
 
 import re
 from importlib import resources
+from pathlib import Path
 from typing import get_args
 
 import pytest
+from rota.sched import store
 from rota.sched.model import states as model
 from rota.sched.model.states import OUTCOMES, STATES, TRANSITIONS
 
@@ -46,3 +48,20 @@ def test_the_stores_check_constraint_lists_exactly_the_states(constraint, names)
     texts = [each.read_text("utf-8") for each in sorted(versions.iterdir(), key=str) if each.name.endswith(".sql")]
     *_, listed = re.findall(rf"constraint {constraint} check \(state in \(([^)]*)\)\)", "".join(texts))
     assert re.findall(r"'(\w+)'", listed) == list(names)
+
+
+def test_no_statement_spells_out_a_group_of_states():
+    """mypy cannot see such a list, so it would miss a new state. A trigger may ask whether a row has just entered a state."""
+    state = f"""['"]({"|".join(STATES)})['"]"""
+    spelled = re.compile(rf"(?<!old\.)\bstate(?: (?:not )?in \(| <> |\.(?:not_)?in_\([(\[]){state}")
+    root = Path(store.__file__).parent
+    sources = [path for path in root.rglob("*.py") if not {"migrations", "conformance"} & {*path.parts}]
+    assert spelled.search("where r.state in ('waiting', 'held')")
+    assert sources
+    assert [path.name for path in sources if spelled.search(path.read_text())] == [], "use a group of states.py"
+
+
+@pytest.mark.parametrize(("group", "event"), [(model.is_pending, "expire"), (model.is_idle, "begin")])
+def test_a_group_of_states_agrees_with_the_transitions(group, event):
+    origins, _ = TRANSITIONS[event]
+    assert model.states_that(group) == origins

@@ -9,9 +9,12 @@ from rota.sched.model.attempts import Death
 from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.limits import JOB, KEY_LIMIT
 from rota.sched.model.run import KEPT
+from rota.sched.model.states import STATES, is_idle, is_pending, states_that
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rota.sched.model.states import State
 
 
 def tick(column: str) -> str:
@@ -88,6 +91,15 @@ def with_error(errors: str, entry: str) -> str:
     when jsonb_array_length({errors}) >= {KEPT} then ({errors} - 1) || jsonb_build_array({stamped})
     else coalesce({errors}, '[]') || jsonb_build_array({stamped}) end"""
 
+
+def state_that(belongs: Callable[[State], bool]) -> str:
+    """SQL that is true if `state` is in a group of states (`rota.sched.model.states`)."""
+    states = [f"'{state}'" for state in states_that(belongs)]
+    others = [f"'{state}'" for state in STATES if not belongs(state)]
+    return f"state <> {others[0]}" if len(others) == 1 else f"state in ({', '.join(states)})"
+
+
+IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""

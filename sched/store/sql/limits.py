@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.model.admission import Lane, Slot
 from rota.sched.model.limits import JOB, StoredLimit, gates, outside
+from rota.sched.model.states import is_admitted, is_under_way, states_that, takes_slot
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
 _r = t.run.c
 _LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
-_PUBLISHED = sa.or_(_r.state == "running", sa.and_(_r.state == "waiting", _r.ready_at.is_(None)))
+_PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
 _SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
 _SLOTS = _SLOTS.where(_r.limits.is_not(None), _r.unknown_since.is_(None), _PUBLISHED)
 _LANES = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
@@ -57,7 +58,7 @@ class Limits(Base):
         live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
         yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
         limits, now = (yield from self.known_limits()), (yield from self.now())
-        runs = yield from self.lock_free_runs(_r.state.in_(("waiting", "running", "retrying")), _r.ready_at.is_(None))
+        runs = yield from self.lock_free_runs(_r.state.in_(states_that(is_admitted)), _r.ready_at.is_(None))
         outside_ = [run for run in runs if outside(limits.values(), run, name)]
         yield from self.write(run.withdrawn(now) for run in outside_ if run.state != "running")
         # Running runs continue, but count from now on.
@@ -76,7 +77,8 @@ class Limits(Base):
         locked = {job_id for (job_id,) in (yield Query(jobs))} - {
             job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
         }
-        busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, _r.state == "retrying"))
+        under_way = _r.state.in_(states_that(is_under_way))
+        busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
         return {*ids} - locked - {job_id for (job_id,) in (yield Query(busy))}
 
     @staticmethod

@@ -14,8 +14,19 @@ from psycopg.types.json import Jsonb
 from rota.sched.model.admission import Lane, Slot
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.limits import StoredLimit
+from rota.sched.model.states import is_under_way, takes_slot
 from rota.sched.store.common.limits import next_turns
-from rota.sched.store.postgres.fragments import ALIVE, HELD, LIVE_MEMBER, SAME_RUN, alone, covers, gates, tick
+from rota.sched.store.postgres.fragments import (
+    ALIVE,
+    HELD,
+    LIVE_MEMBER,
+    SAME_RUN,
+    alone,
+    covers,
+    gates,
+    state_that,
+    tick,
+)
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -38,7 +49,7 @@ on conflict (name) do update set handlers = excluded.handlers, key = excluded.ke
 # Runs with a `ready_at` have given up their slots. A run without a handler keeps none, or a mistake would block a limit for an hour.
 SLOTS = f"""
 select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
-where limits is not null and ready_at is distinct from {HELD} and ready_at is null and state <> 'retrying' and unknown_since is null
+where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)} and unknown_since is null
 group by 1, 2
 """
 
@@ -68,9 +79,9 @@ with locked as materialized (
 select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where x.id in (select id from locked) or not exists (select from rota.job j where j.id = x.id)
 """
-BUSY_JOBS = """
+BUSY_JOBS = f"""
 select distinct job_id::text from rota.run
-where job_id = any(%(ids)s::uuid[]) and (state in ('running', 'retrying') or state = 'waiting' and ready_at is null)
+where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = 'waiting' and ready_at is null)
 """
 
 # A sweep reads the runs from a low watermark on, so the claim of a held run counts from here. If the limits of a run have changed, it

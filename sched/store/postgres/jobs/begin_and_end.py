@@ -15,8 +15,10 @@ from rota.sched.store.postgres.fragments import (
     DEAD,
     DEATH,
     DIED_AGAIN,
+    IDLE,
     LIVE_MEMBER,
     PAST,
+    PENDING,
     SAME_RUN,
     SLOT_NOTE,
     WAKE_CHANNEL,
@@ -72,7 +74,7 @@ select {_KEY}, r.state, r.dispatch, left(r.handler, 101), r.fence, r.owner, r.ca
   coalesce(case r.state
     when 'retrying' then extract(epoch from r.retry_at - clock_timestamp())
     when 'running' then extract(epoch from m.beat_at - clock_timestamp()) + m.lease_s end, 0)::float8,
-  coalesce(r.expires_at <= clock_timestamp() and r.state <> 'running', false)
+  coalesce(r.expires_at <= clock_timestamp() and r.{PENDING}, false)
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
 join rota.run r on {SAME_RUN}
 left join rota.member m on m.id = r.owner
@@ -81,7 +83,7 @@ left join rota.member m on m.id = r.owner
 EXPIRE = f"""
 with gone as (
   delete from rota.run r using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
-  where {SAME_RUN} and r.state <> 'running' and r.expires_at <= clock_timestamp() and {_FREE} returning r.*
+  where {SAME_RUN} and r.{PENDING} and r.expires_at <= clock_timestamp() and {_FREE} returning r.*
 )
 insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
 select {PAST}, clock_timestamp(), 'expired', 'expired: it could not begin within ' || round(extract(epoch from
@@ -96,7 +98,7 @@ with x as materialized (
     (select max(h.seen_at) from rota.handler h where h.name = r.handler) as seen_at
   from {_REFS} m(id, tick, dispatch)
   join rota.run r on {same_run("m")} and r.dispatch = m.dispatch
-  where r.state in ('waiting', 'retrying')
+  where r.{IDLE}
   for update of r skip locked
 ),
 marked as (

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
+from rota.sched.model.states import follows_claim
 from rota.sched.store.common.changes import Paused, StoredJob
-from rota.sched.store.postgres.fragments import ASLEEP_UNTIL, JOB_TO_RUN, WAKE_CHANNEL, late, tick
+from rota.sched.store.postgres.fragments import ASLEEP_UNTIL, JOB_TO_RUN, WAKE_CHANNEL, late, state_that, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.fire_schedules import ADVANCE, arrays, cancel_replaced
 from rota.sched.store.transaction import Query, Steps
@@ -47,10 +48,10 @@ where id = %(id)s
 """
 
 # Only schedulers publish. They give a run its dispatch number at `ready_at`, if its limits have room then.
-READY = """
+READY = f"""
 update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
 from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
-where r.job_id = %(id)s and r.scheduled_for = x.tick and r.state in ('waiting', 'held')
+where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_claim)}
 """
 
 EXTRA = f"""

@@ -22,6 +22,7 @@ from rota.sched.base.ids import partition_of
 from rota.sched.model.attempts import Dispatch
 from rota.sched.store.postgres.fragments import (
     HELD,
+    IDLE,
     JOB_TO_RUN,
     LIVE_MEMBER,
     MAX_PAUSE,
@@ -152,7 +153,7 @@ ready as materialized (
   select r.* from me cross join {_LANES} lane(part, queue, low) cross join lateral (
     select job_id as id, scheduled_for as tick, ready_at, queue, handler, tenant, args from rota.run r
     where r.part = lane.part and r.queue = lane.queue and r.ready_at >= lane.low and r.ready_at <= now()
-      and r.state in ('waiting', 'retrying')
+      and r.{IDLE}
     order by r.ready_at limit %(per_lane)s for update skip locked) r
   limit %(limit)s
 ),

@@ -24,7 +24,9 @@ from rota.sched.store.postgres.fragments import (
     DEATH,
     DIED_AGAIN,
     HELD,
+    IDLE,
     PAST,
+    PENDING,
     SAME_RUN,
     WAKE_CHANNEL,
     columns,
@@ -143,8 +145,8 @@ with x as materialized (
 
 _RUNNING = f", %(fences)s::bigint[]) x(id, tick, fence) where {SAME_RUN} and r.fence = x.fence and r.state = 'running'"
 _WAITING = f""", %(dispatches)s::bigint[]) x(id, tick, dispatch)
-  where {SAME_RUN} and r.dispatch = x.dispatch and r.state in ('waiting', 'retrying')"""
-_LATE = f") x(id, tick) where {SAME_RUN} and r.expires_at <= (select clock_timestamp()) and r.state <> 'running'"
+  where {SAME_RUN} and r.dispatch = x.dispatch and r.{IDLE}"""
+_LATE = f") x(id, tick) where {SAME_RUN} and r.expires_at <= (select clock_timestamp()) and r.{PENDING}"
 _LIVES_ON = _locked(f"{_RUNNING} and not r.cancel_requested")
 
 
