@@ -266,7 +266,7 @@ MUTATIONS = (
     Mutation(
         "collector-ignores-the-dispatch-number",
         8,
-        (Edit(DUTIES, "r.dispatch = x.dispatch and r.state in", "r.state in"),),
+        (Edit(DUTIES, "r.dispatch = x.dispatch and r.{IDLE}", "r.{IDLE}"),),
         (CONFORMANCE + "test_a_dead_lettered_run_is_dispatched_again_once",),
     ),
     Mutation(
@@ -798,7 +798,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                SCHEDULING,
+                "sched/store/postgres/jobs/pacing.py",
                 "            me.due.lower(datetime.fromisoformat(job_since), (part, queue))\n",
                 "            pass\n",
             ),

@@ -21,7 +21,7 @@ from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
-from rota.sched.store.postgres.jobs import claim as scheduling
+from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import TRAIL, LaneBook
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once, Schedule
@@ -105,7 +105,7 @@ async def watching(house: Any, store_url: str) -> AsyncIterator[Watch]:
 
 @pytest.fixture(autouse=True)
 def no_whole_polls(monkeypatch):
-    monkeypatch.setattr(scheduling, "WHOLE_SECONDS", 3600.0)
+    monkeypatch.setattr(pacing, "WHOLE_SECONDS", 3600.0)
 
 
 @pytest.fixture
@@ -118,7 +118,7 @@ def unheard(monkeypatch):
 @pytest.fixture
 def shallow(monkeypatch):
     """Makes polls no deeper than claims, so that only notifications reveal jobs below the watermarks."""
-    monkeypatch.setattr(scheduling, "DEEP", TRAIL / 100)
+    monkeypatch.setattr(pacing, "DEEP", TRAIL / 100)
 
 
 @pytest.fixture
@@ -143,7 +143,7 @@ async def test_a_submit_that_commits_after_the_scheduler_fell_asleep_is_found(ho
 async def test_a_submit_wakes_a_sleeping_scheduler(house, store_url, monkeypatch):
     """Without polls, only a notification can reveal the job."""
     house.submit()
-    monkeypatch.setattr(scheduling, "POLL_SECONDS", 1000.0)
+    monkeypatch.setattr(pacing, "POLL_SECONDS", 1000.0)
     async with watching(house, store_url) as watch:
         await watch.until_asleep()
         for _ in range(3):
@@ -258,7 +258,7 @@ def test_schedulers_share_jobs_and_take_over_from_one_that_leaves(house):
 
 @pytest.mark.shared
 def test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once(house):
-    """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/jobs/claim.py), they wait for up to a minute."""
+    """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/jobs/scheduler_state.py), they wait a minute."""
     one, other = house.join(), house.join()
 
     def fired() -> int:
@@ -329,7 +329,7 @@ def quiet(house):
 
     def claim(closed=()):
         house.run(house.store.claim(member, closed, 10))
-        house.store.scheduler(member).quiet_at -= scheduling.QUIET_SECONDS
+        house.store.scheduler(member).quiet_at -= pacing.QUIET_SECONDS
         return house.run(house.store.claim(member, closed, 10))
 
     return claim
@@ -338,7 +338,7 @@ def quiet(house):
 def test_a_quiet_scheduler_polls_less_often(quiet):
     claimed = quiet()
     assert claimed.quiet
-    assert claimed.wait == pytest.approx(scheduling.MAX_PAUSE)
+    assert claimed.wait == pytest.approx(pacing.MAX_PAUSE)
 
 
 @pytest.mark.parametrize("reason", ["no notifications", "a running run", "a job that is due soon", "a full queue"])
@@ -373,8 +373,8 @@ def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
 
 
 async def test_a_sweep_of_another_scheduler_wakes_a_sleeping_one(house, store_url, monkeypatch):
-    monkeypatch.setattr(scheduling, "POLL_SECONDS", 1000.0)
-    monkeypatch.setattr(scheduling, "MAX_PAUSE", 1000.0)
+    monkeypatch.setattr(pacing, "POLL_SECONDS", 1000.0)
+    monkeypatch.setattr(pacing, "MAX_PAUSE", 1000.0)
     *_, begun = house.started()
     house.sql("update rota.member set state = 'dead', ended_at = now()")
     async with watching(house, store_url) as watch:

@@ -14,8 +14,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
 from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.fragments import HELD, array
-from rota.sched.store.postgres.jobs import admission, begin_and_end
-from rota.sched.store.postgres.jobs import claim as scheduling
+from rota.sched.store.postgres.jobs import admission, begin_and_end, pacing
 from rota.sched.store.postgres.jobs.claim import CLAIM, POLL, READY
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import clock_changes, unused_queues
@@ -300,7 +299,7 @@ def test_outdated_statistics_do_not_stall_sweeps(house):
 
 def test_claims_skip_dead_rows_that_an_old_snapshot_keeps(house, store_url, monkeypatch):
     """Without the low watermarks in POLL, CLAIM and READY (sched/store/postgres/jobs/claim.py) each one reads all dead rows."""
-    monkeypatch.setattr(scheduling, "DEEP", timedelta(seconds=0))
+    monkeypatch.setattr(pacing, "DEEP", timedelta(seconds=0))
     member = house.join()
     house.sql("insert into rota.queue (name) values ('mail')")
 

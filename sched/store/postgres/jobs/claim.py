@@ -2,7 +2,7 @@
 
 `claim` runs up to three statements, each its own transaction. POLL finds out what is due now and when something is due next.
 CLAIM turns due jobs into runs. READY gives new dispatch numbers to redriven runs, retries and runs that lost their worker. Both
-hold runs that have limits. `fire` starts them (admission.py).
+hold runs that have limits. `fire` starts them (admission.py). pacing.py decides when to poll.
 
 When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for a job
 that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before the scheduler
@@ -11,9 +11,7 @@ updates it. The next poll, at most a second later, finds such a job.
 
 from __future__ import annotations
 
-import math
 import time
-from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -25,7 +23,6 @@ from rota.sched.store.postgres.fragments import (
     IDLE,
     JOB_TO_RUN,
     LIVE_MEMBER,
-    MAX_PAUSE,
     SAME_JOB,
     SAME_RUN,
     alone,
@@ -34,29 +31,18 @@ from rota.sched.store.postgres.fragments import (
     quoted,
     tick,
 )
-from rota.sched.store.postgres.jobs.lanes import START, TRAIL, LaneBook, Walk, share
-from rota.sched.store.postgres.jobs.scheduler_state import LOCKED_SECONDS, SchedulerState
+from rota.sched.store.postgres.jobs import pacing
+from rota.sched.store.postgres.jobs.lanes import START, LaneBook, Walk, share
+from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
+    from datetime import datetime
 
     from rota.sched.store.postgres.jobs.lanes import Lane
-
-POLL_SECONDS, POLL_SHARE = 1.0, 0.05
-"""The usual time between polls. With thousands of lanes, polls may take up to a twentieth of the scheduler's time."""
-QUIET_SECONDS = 10.0
-"""If nothing has happened for this long, and nothing is due within this time, polls come only every MAX_PAUSE seconds."""
-DEEP_SECONDS, DEEP = 5.0, timedelta(seconds=20)
-"""Polls start at the watermarks of claims. Every five seconds, one starts 20 s earlier to find submits that committed late."""
-WHOLE_SECONDS, WHOLE_SHARE = 60.0, 0.001
-"""Every minute, a poll reads all lanes from the start to find rows that were changed by hand. Slow polls do so less often."""
-DEAF_SECONDS = 5.0
-"""Replaces WHOLE_SECONDS while notifications do not arrive."""
-LONG_AGO = 86_400.0
-"""If a schedule has been due for longer than this many seconds, schedules are read from the start."""
 
 DISPATCH = f"dispatch, job_id::text, {tick('scheduled_for')}, queue, left(handler, 100), left(tenant, 100)"
 
@@ -185,7 +171,7 @@ class Claims(Shared):
         Raises Superseded if the member is not live. If the response is lost, the claim may have committed. The scheduler must
         then join under a new id, and a sweep has the runs published.
         """
-        me, polled, busy = self.scheduler(member), False, True
+        me, wait, polled, busy = self.scheduler(member), 0.0, False, True
         me.set_lanes(closed)
         if me.admitting and me.idle and time.monotonic() < me.poll_at:
             return Claimed([], 0.0, firing=True, queues=None)  # a slot has become free, and nothing else has happened
@@ -195,22 +181,14 @@ class Claims(Shared):
         if busy and limit:
             yield from _take(me, limit)
         dispatches, me.taken = me.taken, []
-        announced = me.idle  # only the poll of an idle scheduler sets `wakes_at`
-        me.idle, me.moved = not me.moved, False
-        if not me.idle:
-            me.pause, me.quiet_at = LOCKED_SECONDS, 0.0
-        if not me.idle or me.firing or not announced:
-            wait = 0.0
-        elif busy:  # the poll found due rows, so other sessions must have locked them
-            wait, me.pause = me.pause, min(POLL_SECONDS, me.pause * 2)
+        wait = pacing.wait_after_claim(me, wait, busy=busy, firing=me.firing)
         return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.quiet)
 
 
 def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[tuple[float, bool]]:
     """Finds due rows and live schedulers. Returns the seconds until the next poll, and whether there is something to claim."""
     began = time.monotonic()
-    whole = began >= me.whole_at
-    latest = START if whole else me.latest - DEEP if began >= me.deep_at else None
+    latest = pacing.reads_from(me, began)
     names = me.schedules.walk(latest)
     params = {
         "member": me.member,
@@ -224,35 +202,14 @@ def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[t
     rows = yield Query(POLL, params)
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
-    ((me.latest, next_s, schedule_s, me.any_held, me.any_free, due, queues, schedulers, running),) = rows
-    ended = time.monotonic()
-    took = ended - began
-    if not me.quiet_at or deaf or closed or running or me.any_held or next_s < QUIET_SECONDS:
-        me.quiet_at = ended + QUIET_SECONDS
-    me.poll_at = ended + (MAX_PAUSE if me.quiet else min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE)))
-    me.deep_at = ended + DEEP_SECONDS if latest is not None else me.deep_at
-    if whole:
-        me.whole_at = ended + max(DEAF_SECONDS if deaf else WHOLE_SECONDS, took / WHOLE_SHARE)
-    me.fire_at = math.inf if schedule_s is None else ended + schedule_s
-    me.due.polled({(part, queue) for part, queue, since, _ in due or () if since}, me.latest)
-    me.ready.polled({(part, queue) for part, queue, _, since in due or () if since}, me.latest)
-    if schedule_s is None or schedule_s > 0:
-        me.schedules.polled((), me.latest)
-    else:
-        late = me.latest + timedelta(seconds=schedule_s) - TRAIL if schedule_s > -LONG_AGO else START
-        for queue in names.queues:
-            me.schedules.lower(late, (0, queue))
-    for part, queue, job_since, ready_since in due or ():
-        if job_since is not None:
-            me.due.lower(datetime.fromisoformat(job_since), (part, queue))
-        if ready_since is not None:
-            me.ready.lower(datetime.fromisoformat(ready_since), (part, queue))
-            me.any_ready = True
-    me.queues, me.parts = queues or {}, share(me.member, schedulers)
+    poll, ended = pacing.Poll(*rows[0]), time.monotonic()
+    me.latest, me.any_held, me.any_free = poll.now, poll.any_held, poll.any_free
+    pacing.plan_polls(me, poll, began, ended, deaf=deaf, any_closed=bool(closed))
+    pacing.move_watermarks(me, poll, names.queues)
+    me.queues, me.parts = poll.queues or {}, share(me.member, poll.schedulers)
     if me.set_lanes(closed):  # the new lanes have not been read yet
         return (yield from _poll(me, closed, deaf=deaf))
-    turn_s = me.turn_at - ended if me.any_held else math.inf
-    return max(0.0, min(next_s, turn_s, me.poll_at - ended)), bool(due)
+    return pacing.wait_after_poll(me, poll, ended), bool(poll.due)
 
 
 def _take(me: SchedulerState, limit: int) -> Steps[None]:

@@ -32,7 +32,8 @@ from rota.sched.store.postgres.fragments import (
     quoted,
     tick,
 )
-from rota.sched.store.postgres.jobs.claim import DISPATCH, POLL_SECONDS, expires
+from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
+from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.postgres.jobs.submit import CANCEL_RUNS
 from rota.sched.store.transaction import Query, Steps, transaction

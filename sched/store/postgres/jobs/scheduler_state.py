@@ -100,7 +100,7 @@ class SchedulerState:
 
     @property
     def quiet(self) -> bool:
-        """Whether nothing has happened for `QUIET_SECONDS` of claim.py."""
+        """Whether nothing has happened for `QUIET_SECONDS` of pacing.py."""
         return 0 < self.quiet_at <= time.monotonic()
 
     @property
