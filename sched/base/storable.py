@@ -58,3 +58,22 @@ loads = json.JSONDecoder(object_pairs_hook=_in_order, parse_float=_unsigned_zero
 
 checked_loads = json.JSONDecoder(object_pairs_hook=_distinct, parse_float=_unsigned_zero).decode
 """The same as `loads`, but raises ValueError if an object has a key twice, as after `json.dumps({1: "a", "1": "b"})`."""
+
+
+def as_text(value: object) -> str:
+    """Returns a value from `loads` as the operator `->>` of Postgres returns it.
+
+    >>> as_text({"é": [1e-07, "a"]})
+    '{"é": [0.0000001, "a"]}'
+    """
+    return value if isinstance(value, str) else _as_json(value)
+
+
+def _as_json(value: object) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{_as_json(key)}: {_as_json(each)}" for key, each in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_as_json, value)) + "]"
+    if isinstance(value, float):
+        return f"{Decimal(for_jsonb(repr(value))):f}"
+    return json.dumps(value, ensure_ascii=False)

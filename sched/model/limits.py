@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base import storable
 from rota.sched.base.arguments import MOST, check_count, check_filled, check_text, quoted
 from rota.sched.base.durations import UNITS, duration_text, rfc3339, seconds
 from rota.sched.base.errors import NotFound, UsageError
@@ -27,12 +28,14 @@ if TYPE_CHECKING:
 
 KEY_LIMIT = 60
 """Only the first characters of a key count, because the store has an index on keys."""
+GATES_LIMIT = 640
+"""The most characters of a run's limits that the SQL store can index. The longest names and keys fit, unless JSON escapes a key."""
 NEVER = "9999-12-31T00:00:00.000000Z"
 """The end of a pause without an end."""
 JOB = "job:"
 """The prefix of the limit of a single job, which has one run at a time. It comes from the overlap policy."""
 
-_UNUSUAL = re.compile(r'[\x00-\x1f"\\]')
+_ESCAPED = re.compile(r'[\x00-\x1f"\\]')
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)/([smhd])", re.ASCII)
 
 
@@ -192,13 +195,13 @@ class StoredLimit:
         return handler in self.handlers or self.name in {f"queue:{queue}", f"tenant:{tenant}"}
 
     def key_of(self, tenant: str | None, args: str) -> str:
-        """The key of a run, from its tenant or its arguments (JSON text)."""
-        value = tenant if self.key == "tenant" else None
+        """The key of a run, from its tenant or its arguments (JSON text). `gates` of the Postgres store does the same in SQL."""
+        text = tenant if self.key == "tenant" else None
         if self.key and self.key != "tenant":
             with suppress(ValueError, RecursionError, AttributeError):  # a row may hold anything
-                value = json.loads(args).get(self.key)
-        text = "" if value is None else value if isinstance(value, str) else json.dumps(value)
-        return _UNUSUAL.sub("_", text[:KEY_LIMIT])
+                value = storable.loads(args).get(self.key)
+                text = None if value is None else storable.as_text(value)
+        return (text or "")[:KEY_LIMIT]
 
     @property
     def useless(self) -> bool:
@@ -218,7 +221,12 @@ def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None
         if each.covers(run.queue, run.handler, run.tenant)
     ]
     found += [[f"{JOB}{run.job_id}", ""]] if alone else []
-    return json.dumps([run.queue, *found], ensure_ascii=False) if found else None
+    if not found:
+        return None
+    text = json.dumps([run.queue, *found], ensure_ascii=False)
+    if len(text) <= GATES_LIMIT:
+        return text
+    return json.dumps([run.queue, *([name, _ESCAPED.sub("_", key)] for name, key in found)], ensure_ascii=False)
 
 
 def only_alone(limits: str) -> bool:

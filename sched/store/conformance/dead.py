@@ -11,7 +11,7 @@ import pytest
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.model.attempts import End
-from rota.sched.model.dead import SPARED, DeadFilter, DeadResult, Redrive
+from rota.sched.model.dead import SPARED, DeadFilter, DeadResult, Redrive, cause_of
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import policy
 
@@ -191,6 +191,36 @@ def test_a_run_that_is_not_dead_is_skipped_with_the_reason(house: House) -> None
     assert "it is not dead but waiting" in why(key)
     house.cancel(key.job_id)
     assert "it has ended as cancelled" in why(key)
+
+
+_ODD_REASONS = {
+    "user 7 is unknown": "user # is unknown",
+    "User 8 is unknown": "User # is unknown",
+    "Łódź: ß İ 🙂": "Łódź: ß İ 🙂",
+    "digits \u0663 \u00b2 \uff17 of other scripts": "digits \u0663 \u00b2 \uff17 of other scripts",
+    "a1b (2.5e-3) é7é x": "# # # x",
+    """it's "quoted" \\1 \\n %s 100% _""": """it's "quoted" # \\n %s # _""",
+    " lines\r\n\tand\u00a0odd\u2003\u3000spaces\x1c\x85\u2028 ": "lines and odd spaces",
+    "7\u00a0parts\u200bof\ufeffa\u180eword": "# parts\u200bof\ufeffa\u180eword",
+    "🙂" * 200 + "7": "🙂" * 200,
+    "a" * 199 + "7 b": "#",
+    "b" * 199 + " c": "b" * 199,
+    " \n ": "#",
+    "null": "null",
+    '{"a": [1, null], "b": {"c": true}}': '{"a": # null], "b": {"c": true}}',
+}
+"""Reasons of deaths, each with its cause."""
+
+
+def test_a_cause_with_odd_text_selects_exactly_its_runs(house: House) -> None:
+    house.submit(*(house.job() for _ in _ODD_REASONS))
+    died = dict(zip(_ODD_REASONS, house.begin(house.join("worker"), *house.claim(house.join())), strict=True))
+    house.run(house.store.settle([End(run.key, run.fence, "dead", reason) for reason, run in died.items()]))
+    assert {reason: cause_of(reason) for reason in _ODD_REASONS} == _ODD_REASONS
+    assert {row["cause"] for row in house.find("cause")} == set(_ODD_REASONS.values())
+    for cause in sorted(set(_ODD_REASONS.values())):
+        mine = sorted(run.key for reason, run in died.items() if _ODD_REASONS[reason] == cause)
+        assert sorted(_redrive(house, DeadFilter(cause=cause)).runs) == mine, cause
 
 
 def test_history_keeps_who_discarded_a_run_and_its_cause_of_death(house: House) -> None:

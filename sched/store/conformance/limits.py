@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
@@ -18,9 +19,11 @@ from rota.sched.model.limits import (
     PauseLimit,
     ReportOutcomes,
     SetLimit,
+    StoredLimit,
     UnsetLimit,
 )
 from rota.sched.model.names import HandlerRow
+from rota.sched.model.request import args_text
 from rota.sched.timing.schedule import every
 
 if TYPE_CHECKING:
@@ -124,6 +127,60 @@ def test_keys_take_turns(house: House) -> None:
     gate = _Gate(house, Limit("stripe", running=1, key="n"))
     gate.submit(1, 1, 1, 1, 2, 2, 3)
     assert gate.keys(7) == ["1", "2", "3", "1", "2", "1", "1"]
+
+
+_ODD_KEYS: list[tuple[Any, str]] = [
+    *((text, text) for text in ("Łódź", "ŁÓDŹ", "a ", "a", "", "007", "🙂", "a\u00a0b", "a\x7fb", "job:7", '["job:')),
+    *((text, text) for text in ("a_b", 'a"b', "a'b", "a\\b", "a\nb", "a\x01b")),
+    ("é🙂" * 40, "é🙂" * 30),
+    (None, ""),
+    (True, "true"),
+    (-7, "-7"),
+    (10**30, "1" + "0" * 30),
+    (7.0, "7.0"),
+    (-0.0, "0.0"),
+    (1.5e-7, "0.00000015"),
+    (1e16, "10000000000000000.0"),
+    ([], "[]"),
+    ([1, 'é"', None, 1e-5], '[1, "é\\"", null, 0.00001]'),
+    ({"aa": {"é": 1}, "b": False}, '{"b": false, "aa": {"é": 1}}'),
+]
+"""Values of an argument, each with its key."""
+
+
+def test_odd_values_have_the_same_keys_in_every_store(house: House) -> None:
+    gate = _Gate(house, Limit("stripe", running=1, key="n"))
+    jobs, keys = [house.job(args=args_text({"n": value})) for value, _ in _ODD_KEYS], [key for _, key in _ODD_KEYS]
+    house.submit(*jobs)
+    gate.claim()
+    stored = {row["job_id"]: row["limits"] for row in house.find("run")}
+    assert [stored[job.id] for job in jobs] == [["mail", ["stripe", key]] for key in keys]
+    limit = StoredLimit("stripe", code={"key": "n"})
+    assert [limit.key_of(None, job.args) for job in jobs] == keys
+
+
+def test_a_rule_for_an_odd_key_applies_to_that_key_alone(house: House) -> None:
+    gate = _Gate(house, Limit("stripe", key="n", each=Each(running=1)))
+    gate.change(SetLimit("stripe", key='a"b', running=3))
+    house.submit(*(house.job(args=args_text({"n": key})) for key in ('a"b', "a_b", "A_b") * 4))
+    assert Counter(json.loads(run.args)["n"] for run in gate.begin()) == {'a"b': 3, "a_b": 1, "A_b": 1}
+
+
+def test_a_key_with_the_longest_text_passes_limits_with_the_longest_names(house: House) -> None:
+    name = "n" * 100
+    gate = _Gate(house, Limit(name, running=1, key="n"))
+    house.submit(house.job(args=args_text({"n": "\x01" * 60}), queue=name, tenant=name))
+    gate.change(SetLimit(f"queue:{name}", running=1))
+    gate.change(SetLimit(f"tenant:{name}", running=1))
+    assert len(gate.begin()) == 1
+
+
+def test_a_key_is_not_taken_for_the_limit_of_a_job(house: House) -> None:
+    gate = _Gate(house, Limit("stripe", running=1, key="n"))
+    house.submit(house.job(args='{"n":"job:7"}'))
+    gate.begin()
+    gate.change(SetLimit("stripe", running=2))
+    assert [row["limits"] for row in house.find("run")] == [["mail", ["stripe", "job:7"]]]
 
 
 def test_a_key_with_a_weight_has_several_runs_in_its_turn(house: House) -> None:

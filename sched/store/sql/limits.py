@@ -64,7 +64,7 @@ class Limits(Base):
         # Running runs continue, but count from now on.
         counted = [run for run in outside_ if run.state == "running"]
         yield from self.write(
-            run._replace(limits=gates(limits.values(), run, alone=(run.limits or "").find(JOB) > 0)) for run in counted
+            run._replace(limits=gates(limits.values(), run, alone=f'["{JOB}' in (run.limits or ""))) for run in counted
         )
 
     @staticmethod

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.model.job import INHERITED
+from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
 from sqlalchemy.dialects.mysql import LONGTEXT
 
@@ -40,7 +41,7 @@ _TYPES = {
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
     "state": sa.String(20),
     "version_num": sa.String(32),
-    "limits": sa.String(640),
+    "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username"), sa.String(255)),
     **dict.fromkeys(
         ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes", "rules"), _JSON
