@@ -26,7 +26,7 @@ from rota.sched.handlers.app import ScheduleOptions
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.dead import DeadResult
-from rota.sched.model.edits import Cancelled, Edited, Held, Triggered
+from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
 from rota.sched.model.request import KeywordOptions, Options
 from rota.sched.model.selection import JobKeywords, RunKeywords
 from rota.sched.store.protocol import PATIENCE
@@ -177,7 +177,7 @@ VALUES = (
     Schedule,
     rota.JobRef,
     Edited,
-    Held,
+    PauseResult,
     Triggered,
     Cancelled,
     DeadResult,

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from rota.sched.client.client import Client
-    from rota.sched.model.edits import Cancelled, Held
+    from rota.sched.model.edits import Cancelled, PauseResult
 
 IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON, **STORE}
 HOLD = {
@@ -179,7 +179,7 @@ def _jobs_of(client: Client, handler: str, verb: str) -> Iterator[str]:
         output.say(f"handler {handler} has no job to {verb}")
 
 
-def _held(done: Held) -> tuple[dict[str, Any], str]:
+def _held(done: PauseResult) -> tuple[dict[str, Any], str]:
     text = "paused" if done.paused else "resumed" if done.changed else "was not paused"
     if done.paused and not done.changed:
         text = f"was already {output.paused_text(done.by, done.at, done.reason)}"

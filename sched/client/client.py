@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.app import App
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.dead import DeadResult
-    from rota.sched.model.edits import Cancelled, Edited, Held, Triggered
+    from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
     from rota.sched.model.job import Call
     from rota.sched.model.policy import Duration
     from rota.sched.model.request import Options, Parts, Submittable
@@ -306,7 +306,7 @@ class Requests:
         return (yield from plans.surely(lambda _: self.store.change(target, change)))
 
     @_request
-    def pause(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[Held]:
+    def pause(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
         """Pauses a job. Runs that schedulers have already claimed continue.
 
         Args:
@@ -320,7 +320,7 @@ class Requests:
         return (yield from plans.single(self.store.change(target, Pause(self._by(by), reason))))
 
     @_request
-    def resume(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[Held]:
+    def resume(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
         """Resumes a paused job. The misfire policy of a schedule decides which of the missed ticks run.
 
         A job that runs once starts now if it is late. Takes the same arguments as `pause`, and raises the same errors.
@@ -344,7 +344,7 @@ class Requests:
         return (yield from plans.surely(lambda _: self.store.change(target, change)))
 
     @_request
-    def pause_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[Held]:
+    def pause_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
         """Pauses a queue, including jobs that are submitted later. Runs that the broker already has continue.
 
         The pause takes effect within seconds.
@@ -357,7 +357,7 @@ class Requests:
         return (yield from plans.single(self.store.change(queue, Pause(self._by(by), reason, queue=True))))
 
     @_request
-    def resume_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[Held]:
+    def resume_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
         """Resumes a paused queue. Its late jobs run as after an outage. Takes the same arguments as `pause_queue`."""
         return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
 

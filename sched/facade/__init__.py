@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from rota.sched.model.edits import Cancelled as Cancelled
     from rota.sched.model.edits import Edited as Edited
     from rota.sched.model.edits import Held as Held
+    from rota.sched.model.edits import PauseResult as PauseResult
     from rota.sched.model.edits import Triggered as Triggered
     from rota.sched.model.job import Call as Call
     from rota.sched.model.job import JobRef as JobRef
@@ -75,7 +76,7 @@ _HOMES = {
     "handlers.context": "Context RunFilter current_run",
     "handlers.exceptions": "Cancel NoRetry RetryAfter Snooze",
     "model.dead": "DeadResult",
-    "model.edits": "Cancelled Edited Held Triggered",
+    "model.edits": "Cancelled Edited Held PauseResult Triggered",
     "model.job": "Call JobRef",
     "model.limits": "Breaker Each Limit",
     "model.policy": "Retry",

@@ -21,7 +21,18 @@ from rota.sched.gateway import schemas
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.access import Sender
 from rota.sched.model.dead import SPARED
-from rota.sched.model.edits import Cancel, Cancelled, Change, Edited, Held, Pause, Resume, Trigger, Triggered, Update
+from rota.sched.model.edits import (
+    Cancel,
+    Cancelled,
+    Change,
+    Edited,
+    Pause,
+    PauseResult,
+    Resume,
+    Trigger,
+    Triggered,
+    Update,
+)
 from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.request import Options, Submission, new_job
@@ -212,7 +223,7 @@ def stored(ref: JobRef) -> dict[str, Any]:
     return {"ok": True, "job_id": ref.id, "duplicate": ref.duplicate, **cancelled}
 
 
-def changed(done: Cancelled | Edited | Held | Triggered) -> dict[str, Any]:
+def changed(done: Cancelled | Edited | PauseResult | Triggered) -> dict[str, Any]:
     """The answer to a change."""
     result: dict[str, Any]
     match done:
@@ -220,7 +231,7 @@ def changed(done: Cancelled | Edited | Held | Triggered) -> dict[str, Any]:
             result = done.to_json()
         case Edited():
             result = {"job_id": done.job_id, "version": done.version, "changed": done.changed, "next": done.next}
-        case Held():
+        case PauseResult():
             result = {"job_id": done.id, "paused": done.paused, "changed": done.changed, "by": done.by}
         case Triggered():
             result = {"job_id": done.key.job_id, "run": str(done.key)}

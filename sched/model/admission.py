@@ -30,7 +30,7 @@ LEVELS = 8
 """After its pause, a breaker lets one run through, then two, four, and this many. Then it is closed."""
 
 
-class Lane(NamedTuple):
+class HeldGroup(NamedTuple):
     """Held runs with the same queue and the same limits. Any of them can take a free slot.
 
     limits: as `rota.sched.model.limits.gates` returns them.
@@ -53,6 +53,10 @@ class Lane(NamedTuple):
         return name.removeprefix(JOB) if name.startswith(JOB) else None
 
 
+Lane = HeldGroup
+"""The former name, which stores of other people import."""
+
+
 class Slot(NamedTuple):
     """The number of published runs that have these limits, and whether they are running. `newest` is the latest time of a claim."""
 
@@ -65,12 +69,12 @@ class Slot(NamedTuple):
 class Turns(NamedTuple):
     """The runs that may start now.
 
-    take: how many runs of each lane.
+    take: how many runs of each group.
     states: the new states of limits, if they have changed.
     wait: the time in seconds after which more runs may start.
     """
 
-    take: Mapping[Lane, int]
+    take: Mapping[HeldGroup, int]
     states: Mapping[str, Mapping[str, Any]]
     wait: float
 
@@ -198,49 +202,49 @@ def _turn(limits: str) -> tuple[str, str]:
 
 
 class _Line:
-    """The lanes of one limit, in the order of its turns. A key with weight 3 starts three runs in each of its turns."""
+    """The groups of one limit, in the order of its turns. A key with weight 3 starts three runs in each of its turns."""
 
-    def __init__(self, gauge: _Gauge, lanes: Sequence[Lane]) -> None:
+    def __init__(self, gauge: _Gauge, groups: Sequence[HeldGroup]) -> None:
         self._gauge = gauge
-        by_key: defaultdict[str, list[Lane]] = defaultdict(list)
-        for lane in sorted(lanes, key=lambda lane: lane.since):
-            by_key[_turn(lane.limits)[1]].append(lane)
+        by_key: defaultdict[str, list[HeldGroup]] = defaultdict(list)
+        for group in sorted(groups, key=lambda group: group.since):
+            by_key[_turn(group.limits)[1]].append(group)
         last, left = gauge.state.get("turn", ["", 0])
         keys = sorted(by_key)
         first = next((n for n, key in enumerate(keys) if key > last or (key == last and left)), 0)
         self._keys = deque((key, by_key[key]) for key in keys[first:] + keys[:first])
         self._left = left if self._keys[0][0] == last else 0
 
-    def next(self, held: Mapping[Lane, int], gauges: Mapping[str, _Gauge]) -> Lane | None:
-        """The lane whose run starts next. None if no lane has room."""
+    def next(self, held: Mapping[HeldGroup, int], gauges: Mapping[str, _Gauge]) -> HeldGroup | None:
+        """The group whose run starts next. None if no group has room."""
         while self._keys:
-            key, lanes = self._keys[0]
-            for lane in lanes:
-                if held[lane] and not _wait(gauges, lane):
+            key, groups = self._keys[0]
+            for group in groups:
+                if held[group] and not _wait(gauges, group):
                     self._left = (self._left or self._gauge.limit.rule(key).get("weight", 1)) - 1
                     self._gauge.state["turn"] = [key, self._left]
                     if not self._left:
                         self._keys.rotate(-1)
-                    return lane
+                    return group
             self._keys.popleft()  # no slot becomes free during a plan
             self._left = 0
         return None
 
 
-def _wait(gauges: Mapping[str, _Gauge], lane: Lane) -> float:
-    """The time in seconds until all limits of a lane have room."""
-    return max(gauges[name].wait(lane.queue, key) for name, key in _gates(lane.limits))
+def _wait(gauges: Mapping[str, _Gauge], group: HeldGroup) -> float:
+    """The time in seconds until all limits of a group have room."""
+    return max(gauges[name].wait(group.queue, key) for name, key in _gates(group.limits))
 
 
 def plan(
-    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], lanes: Sequence[Lane], now: datetime, most: int
+    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Sequence[HeldGroup], now: datetime, most: int
 ) -> Turns:
-    """Decides which held runs may start now, at most `most`. No lane may belong to a job that has a published run."""
-    gauges = _gauges(limits, slots, lanes, now)
-    held, take = Counter({lane: lane.held for lane in lanes}), Counter[Lane]()
-    mine: defaultdict[str, list[Lane]] = defaultdict(list)
-    for lane in lanes:
-        mine[_turn(lane.limits)[0]].append(lane)
+    """Decides which held runs may start now, at most `most`. No group may belong to a job that has a published run."""
+    gauges = _gauges(limits, slots, groups, now)
+    held, take = Counter({group: group.held for group in groups}), Counter[HeldGroup]()
+    mine: defaultdict[str, list[HeldGroup]] = defaultdict(list)
+    for group in groups:
+        mine[_turn(group.limits)[0]].append(group)
     lines = [_Line(gauges[name], each) for name, each in mine.items()]
     random.shuffle(lines)  # limits that share a queue or tenant have no order
     while lines and take.total() < most:
@@ -252,12 +256,12 @@ def plan(
             take[chosen] += 1
             for name, key in _gates(chosen.limits):
                 gauges[name].take(chosen.queue, key)
-    left = [lane for lane in lanes if held[lane] > 0]
+    left = [group for group in groups if held[group] > 0]
     keys: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)
-    for lane in left:
-        for name, key in _gates(lane.limits):
-            keys[name].add((lane.queue, key))
-    wait = min([AGAIN, *(_wait(gauges, lane) for lane in left)])
+    for group in left:
+        for name, key in _gates(group.limits):
+            keys[name].add((group.queue, key))
+    wait = min([AGAIN, *(_wait(gauges, group) for group in left)])
     for name, gauge in gauges.items():
         gauge.settle(keys[name])
     states = {
@@ -267,10 +271,10 @@ def plan(
 
 
 def _gauges(
-    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], lanes: Iterable[Lane], now: datetime
+    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Iterable[HeldGroup], now: datetime
 ) -> dict[str, _Gauge]:
     gauges, slots = {name: _Gauge(limit, now) for name, limit in limits.items()}, list(slots)
-    used = {*(slot.limits for slot in slots), *(lane.limits for lane in lanes)}
+    used = {*(slot.limits for slot in slots), *(group.limits for group in groups)}
     for name, _ in (gate for each in used for gate in _gates(each)):
         if name not in gauges:  # the limit of a job, or a limit that was removed
             gauges[name] = _Gauge(StoredLimit(name, code={"running": 1} if name.startswith(JOB) else {}), now)
@@ -285,23 +289,25 @@ def _gauges(
 # For people.
 
 
-def held_by(limits: Mapping[str, StoredLimit], slots: Iterable[Slot], lane: Lane, now: datetime) -> dict[str, str]:
-    """The limit that keeps the runs of a lane from starting, and the reason."""
-    gauges = _gauges(limits, slots, [lane], now)
-    name, key = max(_gates(lane.limits), key=lambda gate: gauges[gate[0]].wait(lane.queue, gate[1]))
-    if name.startswith(JOB) or (lane.job and not _wait(gauges, lane)):
+def held_by(
+    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], group: HeldGroup, now: datetime
+) -> dict[str, str]:
+    """The limit that keeps the runs of a group from starting, and the reason."""
+    gauges = _gauges(limits, slots, [group], now)
+    name, key = max(_gates(group.limits), key=lambda gate: gauges[gate[0]].wait(group.queue, gate[1]))
+    if name.startswith(JOB) or (group.job and not _wait(gauges, group)):
         return {"limit": "overlap", "why": "another run of this job is alive"}
-    return {"limit": name, "why": gauges[name].why(lane.queue, key)}
+    return {"limit": name, "why": gauges[name].why(group.queue, key)}
 
 
 def overview(
-    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], lanes: Sequence[Lane], now: datetime
+    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Sequence[HeldGroup], now: datetime
 ) -> list[dict[str, Any]]:
     """All limits with their rules and what waits for them, ready for JSON."""
-    gauges = _gauges(limits, slots, lanes, now)
+    gauges = _gauges(limits, slots, groups, now)
     rows = []
     for name, limit in sorted(limits.items()):
-        mine = [lane for lane in lanes if name in dict(_gates(lane.limits))]
+        mine = [group for group in groups if name in dict(_gates(group.limits))]
         paused = limit.state if limit.state.get("until", "") > rfc3339(now) else {}
         rows.append(
             {
@@ -309,8 +315,8 @@ def overview(
                 "handlers": list(limit.handlers),
                 "rules": rules_text(limit),
                 "active": gauges[name].used[None],
-                "held": sum(lane.held for lane in mine),
-                "since": min((lane.since for lane in mine), default=None),
+                "held": sum(group.held for group in mine),
+                "since": min((group.since for group in mine), default=None),
                 "paused_until": paused.get("until"),
                 "paused_by": paused.get("by"),
                 "paused_reason": paused.get("why"),

@@ -59,8 +59,8 @@ class Edited:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
-    """The result of pausing or resuming a job or queue.
+class PauseResult:
+    """The result of pausing or resuming a job or queue. `Held` is another name for this class.
 
     paused: whether the job or queue is paused now.
     changed: False if it was already in this state.
@@ -74,6 +74,9 @@ class Held:
     by: str | None = None
     at: str | None = None
     reason: str | None = None
+
+
+Held = PauseResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,14 +145,14 @@ class Trigger(Change[Triggered]):
 
 
 @dataclass(frozen=True, slots=True)
-class Pause(Change[Held]):
+class Pause(Change[PauseResult]):
     """Pauses a job, or with `queue` a whole queue. Schedulers do not claim paused jobs."""
 
     queue: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Resume(Change[Held]):
+class Resume(Change[PauseResult]):
     """Resumes a job, or with `queue` a whole queue."""
 
     queue: bool = False

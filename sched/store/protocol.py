@@ -167,14 +167,14 @@ class Working(Protocol):
     def compare(
         self,
         member: int,
-        held: Collection[tuple[RunKey, int]],
+        executing: Collection[tuple[RunKey, int]],
         doubtful: Collection[RunKey] = (),
         progress: Sequence[End] = (),
     ) -> Transaction[set[tuple[RunKey, int]]]:
-        """Compares the worker's runs with the store's, and stores progress. Returns the held runs that should be cancelled.
+        """Compares the worker's runs with the store's, and stores progress. Returns the runs that the worker should cancel.
 
-        `held` are the runs that the worker executes, as (key, fence). If the store gave a `doubtful` run to this worker but the
-        worker does not hold it, the run becomes ready again.
+        `executing` are the runs that the worker executes, as (key, fence). If the store gave a `doubtful` run to this worker but the
+        worker does not execute it, the run becomes ready again.
         """
 
 

@@ -173,7 +173,7 @@ MUTATIONS = (
     Mutation(
         "unanswered-begins-keep-their-runs",
         3,
-        (Edit(WORKING, "for run in owned if run not in held)", "for run in owned if False)"),),
+        (Edit(WORKING, "for run in owned if run not in executing)", "for run in owned if False)"),),
         (CONFORMANCE + "test_runs_begun_without_a_response_are_handed_back",),
     ),
     Mutation(

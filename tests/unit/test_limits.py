@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota import App, Breaker, Each, Limit, Retry, RetryAfter, UsageError
-from rota.sched.model.admission import Lane, Slot, plan
+from rota.sched.model.admission import HeldGroup, Slot, plan
 from rota.sched.model.limits import SetLimit, StoredLimit, per_second, rate_text, rules_text
 from rota.workers.attempt import FORGIVEN, judge
 
@@ -85,21 +85,21 @@ def test_retry_after_can_pause_the_whole_limit():
     assert judge(attempt_with(None), None, RetryAfter(90, limit=True), 0.5).kind == "retry"
 
 
-def lane(*gates, held=1000, queue="mail"):
-    return Lane(json.dumps([queue, *gates]), held, "2026-12-01T00:00:00.000000Z")
+def group(*gates, held=1000, queue="mail"):
+    return HeldGroup(json.dumps([queue, *gates]), held, "2026-12-01T00:00:00.000000Z")
 
 
 def test_a_capped_key_does_not_block_the_others():
     limits = {"a": StoredLimit("a", code={"running": 10, "key": "id", "each": {"running": 2}})}
-    lanes = [lane(["a", str(n)]) for n in range(3)]
-    slots = [Slot(lanes[0].limits, True, 2, ""), Slot(lanes[1].limits, False, 1, "")]
-    turns = plan(limits, slots, lanes, NOW, 500)
-    assert turns.take == {lanes[1]: 1, lanes[2]: 2}
+    groups = [group(["a", str(n)]) for n in range(3)]
+    slots = [Slot(groups[0].limits, True, 2, ""), Slot(groups[1].limits, False, 1, "")]
+    turns = plan(limits, slots, groups, NOW, 500)
+    assert turns.take == {groups[1]: 1, groups[2]: 2}
 
 
 def test_a_run_needs_room_in_all_its_limits():
     limits = {name: StoredLimit(name, own={"running": n}) for name, n in (("queue:mail", 3), ("tenant:a", 1))}
-    both, one = lane(["queue:mail", "a"], ["tenant:a", ""]), lane(["queue:mail", "b"])
+    both, one = group(["queue:mail", "a"], ["tenant:a", ""]), group(["queue:mail", "b"])
     assert plan(limits, [], [both, one], NOW, 500).take == {both: 1, one: 2}
 
 
@@ -107,7 +107,7 @@ def test_a_rate_gives_its_starts_evenly_and_saves_none_up():
     limit, started, waits = StoredLimit("a", code={"rate": 100.0}), [], []
     now = NOW
     for _ in range(400):
-        turns = plan({"a": limit}, [], [lane(["a", ""])], now, 500)
+        turns = plan({"a": limit}, [], [group(["a", ""])], now, 500)
         started += [now] * sum(turns.take.values())
         waits.append(turns.wait)
         limit = StoredLimit("a", code=limit.code, state=turns.states.get("a", limit.state))
@@ -115,5 +115,5 @@ def test_a_rate_gives_its_starts_evenly_and_saves_none_up():
     first_second = sum(at < NOW + timedelta(seconds=1) for at in started)
     assert 98 <= first_second <= 101
     assert min(waits) >= 0.025
-    later = plan({"a": limit}, [], [lane(["a", ""])], now + timedelta(hours=1), 500)
+    later = plan({"a": limit}, [], [group(["a", ""])], now + timedelta(hours=1), 500)
     assert sum(later.take.values()) <= 11

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import rota
+
 RELEASED = [
     "App",
     "AsyncClient",
@@ -24,6 +26,7 @@ RELEASED = [
     "NoRetry",
     "NotFound",
     "NotMigrated",
+    "PauseResult",
     "Refused",
     "ResultLost",
     "Retry",
@@ -55,6 +58,10 @@ def test_every_released_name_can_be_imported():
     imported = {}
     exec("from rota import *", imported)
     assert set(RELEASED) <= imported.keys()
+
+
+def test_the_result_of_a_pause_keeps_its_former_name():
+    assert rota.Held is rota.PauseResult
 
 
 def test_importing_the_package_shadows_no_module_of_the_standard_library():

@@ -15,7 +15,18 @@ from rota.sched.base.errors import NotFound, Refused, RotaError
 from rota.sched.base.ids import RunKey, check_name, short
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
-from rota.sched.model.edits import Cancel, Change, Definition, Edited, Held, Pause, Resume, Trigger, Triggered, Update
+from rota.sched.model.edits import (
+    Cancel,
+    Change,
+    Definition,
+    Edited,
+    Pause,
+    PauseResult,
+    Resume,
+    Trigger,
+    Triggered,
+    Update,
+)
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
@@ -126,10 +137,10 @@ class Changing(Finding, Protocol):
 def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
     """Applies a change to the job, run or queue `target`."""
     if isinstance(change, Pause | Resume) and change.queue:
-        held = yield from _set_pause(store, check_name(target, "queue"), change)
-        if held is None:
+        result = yield from _set_pause(store, check_name(target, "queue"), change)
+        if result is None:
             raise (yield from store.no_such_queue(target))
-        return held
+        return result
     name, tick_of_run = edits.split_target(target, change)
     job_id = yield from find_job(store, name, change.sender)
     if isinstance(change, Cancel):
@@ -140,7 +151,7 @@ def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
     return (yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change))
 
 
-def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[Held | None]:
+def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult | None]:
     """Pauses or resumes a queue or job. None if it does not exist. A second pause keeps the name of the first user."""
     found = yield from store.lock_pause(name, queue=change.queue)
     if found is None:
@@ -152,7 +163,7 @@ def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[Held
         state = Paused(False) if old.paused else old
     if state is not old:
         yield from store.write_pause(name, state, queue=change.queue)
-    return Held(name, state.paused, state is not old, state.by, state.at, state.reason)
+    return PauseResult(name, state.paused, state is not old, state.by, state.at, state.reason)
 
 
 def _definition(row: StoredJob) -> Definition:
@@ -206,7 +217,7 @@ class _Change:
         entry = {"id": change.id, "did": did, "by": change.by, "reason": reason, "at": at, **more}
         yield from self.store.note(self.id, entry, CHANGES)
 
-    def _pause(self, change: Pause | Resume) -> Steps[Held]:
+    def _pause(self, change: Pause | Resume) -> Steps[PauseResult]:
         state = yield from _set_pause(self.store, self.id, change)
         assert state is not None
         if state.changed:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Protocol
 
-from rota.sched.model.admission import AGAIN, Lane, Turns, held_by, overview, plan
+from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
 from rota.sched.model.limits import EnforceLimits, SetLimit, announced, changed
 
 if TYPE_CHECKING:
@@ -49,8 +49,8 @@ class Limiting(Protocol):
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Locks jobs, so that no new tick of them starts. Returns those without a run that is published or waits for a retry."""
 
-    def lanes(self, most: int) -> Steps[list[Lane]]:
-        """The held runs, counted up to `most` in each lane."""
+    def lanes(self, most: int) -> Steps[list[HeldGroup]]:
+        """The held runs, counted up to `most` in each group. Stores of other people implement it under this name."""
 
     def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
         """The number of held runs with the same limits that were due before this time, up to `most`."""
@@ -75,12 +75,12 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
 
 
 def next_turns(
-    store: Limiting, lanes: Sequence[Lane], queues: Collection[str], now: datetime, most: int
+    store: Limiting, groups: Sequence[HeldGroup], queues: Collection[str], now: datetime, most: int
 ) -> Steps[Turns]:
-    """Decides which held runs start now, at most `most`. Skips lanes whose queue is not in `queues`."""
-    jobs = [lane.job for lane in lanes if lane.job]
+    """Decides which held runs start now, at most `most`. Skips groups whose queue is not in `queues`."""
+    jobs = [group.job for group in groups if group.job]
     free = (yield from store.free_jobs(jobs)) if jobs else set()
-    ours = [lane for lane in lanes if lane.queue in queues and (lane.job is None or lane.job in free)]
+    ours = [group for group in groups if group.queue in queues and (group.job is None or group.job in free)]
     if not ours:
         return Turns({}, {}, AGAIN)
     return plan((yield from store.known_limits()), (yield from store.occupied()), ours, now, most)
@@ -98,7 +98,7 @@ def add_waits(store: Limiting, runs: Iterable[Row]) -> Steps[None]:
         if run["state"] == "held":
             limits, due_at = json.dumps(run["limits"], ensure_ascii=False), run["due_at"]
             known, now = (yield from store.known_limits()), (yield from store.clock())
-            found = held_by(known, (yield from store.occupied()), Lane(limits, 1, due_at), now)
+            found = held_by(known, (yield from store.occupied()), HeldGroup(limits, 1, due_at), now)
             run["waits"] = {**found, "ahead": (yield from store.ahead(limits, due_at, COUNTED))}
 
 

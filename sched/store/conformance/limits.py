@@ -297,7 +297,7 @@ def test_a_run_without_a_worker_does_not_block_a_limit(house: House) -> None:
     assert len(gate.begin()) == 1
 
 
-def test_lanes_of_a_limit_do_not_starve_each_other(house: House) -> None:
+def test_groups_of_a_limit_do_not_starve_each_other(house: House) -> None:
     """Two queues share a limit, and tenants take turns in one of them."""
     house.queues = ["mail", "other"]
     gate = _Gate(house, Limit("stripe", running=1))

@@ -55,16 +55,16 @@ class Admission(Base):
 
     def turns(self, now: datetime, most: int) -> Steps[Turns]:
         """The held runs that may start now."""
-        lanes = yield from self.lanes(most)
-        going = {name for name, _ in (yield Query(GOING))} - {*self.closed} if lanes else set()
-        return (yield from next_turns(self, lanes, going, now, most))
+        groups = yield from self.lanes(most)
+        going = {name for name, _ in (yield Query(GOING))} - {*self.closed} if groups else set()
+        return (yield from next_turns(self, groups, going, now, most))
 
     def admit(self, member: int, most: int) -> Steps[list[Run]]:
         """Starts held runs whose limits have room. If the limits of a run have changed, it has to pass them again."""
         at = yield from self.lock_turns()
         turns, runs, limits = (yield from self.turns(at, most)), [], (yield from self.known_limits())
-        for lane, number in turns.take.items():
-            runs += [Run(*row) for row in (yield Query(_HELD.where(_r.limits == lane.limits).limit(number)))]
+        for group, number in turns.take.items():
+            runs += [Run(*row) for row in (yield Query(_HELD.where(_r.limits == group.limits).limit(number)))]
         if turns.states:
             yield from self.write_limits({name: replace(limits[name], state=s) for name, s in turns.states.items()})
         passed = yield from self._gates(runs)

@@ -100,20 +100,20 @@ class BeginAndEnd(Base):
     def compare(
         self,
         member: int,
-        held: Collection[tuple[RunKey, int]],
+        executing: Collection[tuple[RunKey, int]],
         doubtful: Collection[RunKey] = (),
         progress: Sequence[End] = (),
     ) -> Steps[set[tuple[RunKey, int]]]:
-        """Compares the worker's runs with the store's, and stores progress. Returns the held runs that should be cancelled."""
-        free, locked = yield from self.free_runs_of({*doubtful, *(key for key, _ in held)})
+        """Compares the worker's runs with the store's, and stores progress. Returns the runs that the worker should cancel."""
+        free, locked = yield from self.free_runs_of({*doubtful, *(key for key, _ in executing)})
         runs = free | locked
         owned = {
             (key, run.fence or 0): run for key, run in runs.items() if run.state == "running" and run.owner == member
         }
-        lost = {ref: run for ref, run in owned.items() if ref not in held}
+        lost = {ref: run for ref, run in owned.items() if ref not in executing}
         back = [unknown_to_worker(*ref, run.attempt, run.cancel_requested) for ref, run in lost.items()]
         yield from self._settle([*back, *progress])
-        return {ref for ref, run in owned.items() if run.cancel_requested and ref in held}
+        return {ref for ref, run in owned.items() if run.cancel_requested and ref in executing}
 
     @staticmethod
     def _standings(keys: Collection[RunKey], runs: dict[RunKey, Run], now: str) -> Steps[dict[RunKey, Standing]]:

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.model.admission import Lane, Slot
+from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.limits import JOB, StoredLimit, gates, outside
 from rota.sched.model.states import is_admitted, is_under_way, states_that, takes_slot
 from rota.sched.store.sql import tables as t
@@ -24,7 +24,7 @@ _LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
 _SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
 _SLOTS = _SLOTS.where(_r.limits.is_not(None), _r.unknown_since.is_(None), _PUBLISHED)
-_LANES = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
+_GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
 
 
 class Limits(Base):
@@ -87,5 +87,5 @@ class Limits(Base):
         return min(most, (yield Query(held))[0][0])
 
     @staticmethod
-    def lanes(most: int) -> Steps[list[Lane]]:
-        return [Lane(limits, min(most, held), since) for limits, held, since in (yield Query(_LANES))]
+    def lanes(most: int) -> Steps[list[HeldGroup]]:
+        return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]

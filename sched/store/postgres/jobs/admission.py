@@ -11,7 +11,7 @@ import time
 from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
-from rota.sched.model.admission import Lane, Slot
+from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.limits import StoredLimit
 from rota.sched.model.states import is_under_way, takes_slot
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
 
     from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
-MOST_LANES = 1000
-"""The most lanes that a scheduler looks at in one go. The next look continues after them."""
+MOST_GROUPS = 1000
+"""The most groups that a scheduler looks at in one go. The next look continues after them."""
 
 LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
 LIMITS = "select name, handlers, code, own, state from rota.limits"
@@ -53,17 +53,17 @@ where limits is not null and ready_at is distinct from {HELD} and ready_at is nu
 group by 1, 2
 """
 
-# This reads one index entry for each lane, and then up to `most` of its runs.
-LANES = f"""
-with recursive lane as (
+# This reads one index entry for each group, and then up to `most` of its runs.
+GROUPS = f"""
+with recursive g as (
   select min(limits) as limits from rota.run where ready_at = {HELD} and limits > %(after)s
   union all
-  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > lane.limits) from lane
-  where lane.limits is not null
+  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > g.limits) from g
+  where g.limits is not null
 )
-select limits, (select count(*)::int from (select from rota.run r where r.ready_at = {HELD} and r.limits = lane.limits limit %(most)s) x),
-  (select {tick("r.due_at")} from rota.run r where r.ready_at = {HELD} and r.limits = lane.limits order by r.due_at limit 1)
-from lane where limits is not null limit {MOST_LANES}
+select limits, (select count(*)::int from (select from rota.run r where r.ready_at = {HELD} and r.limits = g.limits limit %(most)s) x),
+  (select {tick("r.due_at")} from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit 1)
+from g where limits is not null limit {MOST_GROUPS}
 """
 
 AHEAD = f"""
@@ -89,10 +89,10 @@ where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = '
 ADMIT = f"""
 with {LIVE_MEMBER},
 next as materialized (
-  select r.* from me cross join unnest(%(lanes)s::text[], %(numbers)s::int[]) lane(limits, n) cross join lateral (
+  select r.* from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
     select job_id as id, scheduled_for as tick, queue, handler, tenant, args, limits from rota.run r
-    where r.ready_at = {HELD} and r.limits = lane.limits
-    order by r.due_at limit lane.n for update skip locked) r
+    where r.ready_at = {HELD} and r.limits = g.limits
+    order by r.due_at limit g.n for update skip locked) r
 ),
 turn as materialized (
   select id, tick, coalesce({gates("next", "id", alone("next"))} = limits collate "C", false) as starts from next
@@ -156,8 +156,8 @@ class Admission:
         return [Slot(*row) for row in (yield Query(SLOTS))]
 
     @staticmethod
-    def lanes(most: int, after: str = "") -> Steps[list[Lane]]:
-        return [Lane(*row) for row in (yield Query(LANES, {"most": most, "after": after}))]
+    def lanes(most: int, after: str = "") -> Steps[list[HeldGroup]]:
+        return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most, "after": after}))]
 
     @staticmethod
     def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
@@ -172,17 +172,17 @@ class Admission:
     def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
         """Starts held runs whose limits have room."""
         now = yield from self.lock_turns()
-        lanes = yield from self.lanes(most, me.last_lane)
-        turns = yield from next_turns(self, lanes, {queue for _, queue in me.lanes}, now, most)
+        groups = yield from self.lanes(most, me.last_group)
+        turns = yield from next_turns(self, groups, {queue for _, queue in me.lanes}, now, most)
         for name, state in turns.states.items():
             yield Query("update rota.limits set state = %s where name = %s", [Jsonb(dict(state)), name])
         rows = []
         if turns.take:
-            numbers = {"lanes": [lane.limits for lane in turns.take], "numbers": list(turns.take.values())}
+            numbers = {"groups": [group.limits for group in turns.take], "numbers": list(turns.take.values())}
             rows = yield Query(ADMIT, {"member": me.member, **numbers})
         found = [Dispatch(number, *run) for number, *run in rows if number]
-        full, again = len(lanes) == MOST_LANES, len(found) < len(rows)
-        me.any_held, me.last_lane = bool(lanes or me.last_lane), lanes[-1].limits if full else ""
+        full, again = len(groups) == MOST_GROUPS, len(found) < len(rows)
+        me.any_held, me.last_group = bool(groups or me.last_group), groups[-1].limits if full else ""
         me.turn_at = time.monotonic() + (0.0 if full or again or len(rows) >= most else turns.wait)
         if again:  # some runs have to pass their limits again
             me.any_ready, me.poll_at = True, 0.0

@@ -257,20 +257,22 @@ class BeginAndEnd:
     def compare(
         self,
         member: int,
-        held: Collection[tuple[RunKey, int]],
+        executing: Collection[tuple[RunKey, int]],
         doubtful: Collection[RunKey] = (),
         progress: Sequence[End] = (),
     ) -> Steps[set[tuple[RunKey, int]]]:
-        """Compares the worker's runs with the store's. `held` are the runs that the worker executes, as (key, fence).
+        """Compares the worker's runs with the store's. `executing` are the runs that the worker executes, as (key, fence).
 
         The `doubtful` runs come from a `begin` whose response was lost. If the store gave them to the worker, they become ready
-        again without spending an attempt. Also stores `progress`, and returns the held runs that should be cancelled.
+        again without spending an attempt. Also stores `progress`, and returns the runs that the worker should cancel.
         """
-        keys = sorted({*doubtful, *(key for key, _ in held)})
+        keys = sorted({*doubtful, *(key for key, _ in executing)})
         rows = yield Query(OWNED, {"member": member, **_keys(keys)})
         owned = {(RunKey(job_id, at), fence): rest for job_id, at, fence, *rest in rows}
-        yield from _settle([*(unknown_to_worker(*run, *owned[run]) for run in owned if run not in held), *progress])
-        return {run for run, (_, cancel) in owned.items() if cancel and run in held}
+        yield from _settle(
+            [*(unknown_to_worker(*run, *owned[run]) for run in owned if run not in executing), *progress]
+        )
+        return {run for run, (_, cancel) in owned.items() if cancel and run in executing}
 
 
 def _refuse(

@@ -44,8 +44,8 @@ class SchedulerState:
     """Whether a schedule can continue, because its runs have ended."""
     turn_at: float = 0.0
     """The time when held runs may start next."""
-    last_lane: str = ""
-    """The next look at held runs starts after this lane."""
+    last_group: str = ""
+    """The next look at held runs starts after this group."""
     poll_at: float = 0.0
     deep_at: float = 0.0
     whole_at: float = 0.0
