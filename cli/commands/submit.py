@@ -40,7 +40,7 @@ DEFINITION = {
     "max_runs": text("End the schedule after N runs.", "N"),
     "jitter": text("Delay each tick by up to this time, to spread the load.", "D"),
     "catchup_window": text("Skip missed ticks that are older than this.", "D"),
-    "catchup_limit": text("The most missed ticks to run.", "N"),
+    "catchup_limit": text("The most missed ticks to run, up to 1000.", "N"),
     "grace": text("Delay after which a tick counts as missed.", "D"),
     "dst_gap": text("Action if a clock change skips the local time: run_after, shift or skip.", "POLICY"),
     "dst_overlap": text("Action if the local time occurs twice: first, last, both or skip.", "POLICY"),

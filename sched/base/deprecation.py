@@ -22,15 +22,19 @@ outlet: ContextVar[Callable[[str], None] | None] = ContextVar("outlet", default=
 
 
 def warn(old: str, remedy: str) -> None:
-    """Reports that `old` is deprecated. A DeprecationWarning points at the nearest caller outside of Rota."""
-    text = f"{old} is deprecated: {remedy}"
+    """Reports that `old` is deprecated."""
+    warn_user(f"{old} is deprecated: {remedy}", DeprecationWarning)
+
+
+def warn_user(text: str, category: type[Warning] = UserWarning) -> None:
+    """Warns through the outlet, or else with a Python warning that points at the nearest caller outside of Rota."""
     if (report := outlet.get()) is not None:
         report(text)
         return
     frame, level = inspect.currentframe(), 1
     while frame is not None and str(frame.f_globals.get("__name__")).startswith("rota."):
         frame, level = frame.f_back, level + 1
-    warnings.warn(text, DeprecationWarning, stacklevel=level)
+    warnings.warn(text, category, stacklevel=level)
 
 
 @lru_cache(maxsize=1000)

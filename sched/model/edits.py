@@ -17,7 +17,7 @@ from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
 from rota.sched.model import request as requests
 from rota.sched.model.policy import OWN, Policy, given
-from rota.sched.timing.policies import warn_if_buffer
+from rota.sched.timing.policies import warn_about
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
@@ -194,7 +194,7 @@ class Update(Change[Edited]):
     def __post_init__(self) -> None:
         Change.__post_init__(self)
         _check_parts(self.parts, self.when)
-        warn_if_buffer(self.parts.get("overlap"))
+        warn_about(self.parts.get("overlap"), self.parts.get("catchup_limit"))
         if self.version is not None:
             check_count(self.version, "version")
         check_flags(run_now=self.run_now)

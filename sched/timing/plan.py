@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.durations import duration_text, rfc3339
 from rota.sched.timing.backlog import Backlog
-from rota.sched.timing.policies import BUFFERS, MISFIRE
+from rota.sched.timing.policies import BUFFERS, MISFIRE, MOST_CATCHUP
 from rota.sched.timing.ticks import jitter_of, next_tick
 
 if TYPE_CHECKING:
@@ -222,13 +222,15 @@ def _grace(schedule: Schedule) -> timedelta:
 
 
 def _limit(schedule: Schedule) -> int:
-    return min(schedule.catchup_limit, 1000)  # after a long outage, these ticks have to be found one by one
+    return min(schedule.catchup_limit, MOST_CATCHUP)
 
 
 def _policy(schedule: Schedule) -> str:
     names = ("catchup_window", "grace")
     given = [f", {n}={duration_text(v)}" for n in names if (v := getattr(schedule, n)) is not None]
     limit = f", catchup_limit={_limit(schedule)}" if schedule.misfire == "run_all" else ""
+    if limit and schedule.catchup_limit > MOST_CATCHUP:
+        limit += f", the maximum, instead of {schedule.catchup_limit}"
     return f"misfire={schedule.misfire}{limit}{''.join(given)}"
 
 

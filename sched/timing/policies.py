@@ -22,6 +22,9 @@ BUFFERS = {"buffer_one": 1, "buffer_all": 1000}
 They are no aliases of `wait`, which lets `misfire` decide about the ticks that waited. Here `misfire` decides only after an outage.
 """
 
+MOST_CATCHUP = 1000
+"""The largest `catchup_limit` that takes effect. Each claim finds the missed ticks one by one, while it has locked their job."""
+
 MISFIRE: dict[str, tuple[str, Callable[[Any, int, bool], list[datetime]]]] = {
     "run_latest": ("only the latest", lambda due, _limit, _on_time: due.latest(1)),
     "run_earliest": ("only the earliest", lambda due, _limit, _on_time: [due.cursor]),
@@ -39,8 +42,13 @@ message schemas all use this table.
 """
 
 
-def warn_if_buffer(overlap: object) -> None:
-    """Warns if a user asks for a deprecated overlap policy. Stored schedules cause no warning."""
+def warn_about(overlap: object, catchup_limit: object) -> None:
+    """Warns if a user asks for a deprecated overlap policy, or for too many missed ticks. Stored schedules cause no warning."""
+    if isinstance(catchup_limit, int) and catchup_limit > MOST_CATCHUP:
+        deprecation.warn_user(
+            f"catchup_limit is {catchup_limit}, but Rota runs at most the latest {MOST_CATCHUP} missed ticks: "
+            f"give {MOST_CATCHUP} or less, and let the handler make up for the others with ctx.missed"
+        )
     if isinstance(overlap, str) and overlap in BUFFERS:
         misfire = "run_earliest" if BUFFERS[overlap] == 1 else f"run_all and catchup_limit={BUFFERS[overlap]}"
         deprecation.warn(f"overlap={overlap}", f"use overlap=wait with misfire={misfire}")

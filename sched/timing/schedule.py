@@ -15,7 +15,7 @@ from rota.sched.base.arguments import check_count, check_text, quoted
 from rota.sched.base.durations import instant, rfc3339, seconds, utc, wall_time
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.cron import parse
-from rota.sched.timing.policies import BUFFERS, MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_if_buffer
+from rota.sched.timing.policies import BUFFERS, MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_about
 from rota.sched.timing.zones import instant_of, zone
 
 _LONGEST = 1_000
@@ -125,7 +125,7 @@ class Schedule:
 def _requested(value: dict[str, Any]) -> Schedule:
     """Creates a schedule that a user asks for."""
     schedule = Schedule.from_json(value)
-    warn_if_buffer(schedule.overlap)
+    warn_about(schedule.overlap, schedule.catchup_limit)
     return schedule
 
 
@@ -221,7 +221,8 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> S
         tz: the IANA time zone of the expression.
         misfire: the ticks that run after an outage or a pause. "run_latest" (default) runs only the latest missed tick,
             "run_earliest" only the earliest, "run_all" all of them in order. "skip" runs none that is later than `grace`.
-        catchup_limit: the most missed ticks that "run_all" runs. Default: 100. A number above 1,000 counts as 1,000.
+        catchup_limit: the most missed ticks that "run_all" runs. Default: 100. A number above 1,000 causes a warning, and
+            counts as 1,000.
         catchup_window: skips missed ticks that are older than this.
         grace: the delay after which a tick counts as missed. By default a single late tick always runs. With "skip" or a
             `catchup_window`, the default is 60 seconds.

@@ -14,6 +14,8 @@ from rota.sched.gateway import schemas
 from rota.sched.member.settings import Settings
 from rota.sched.model.request import new_jobs
 from rota.sched.store.views import Check
+from rota.sched.timing.plan import advance
+from rota.sched.timing.schedule import Schedule, when_from_json
 from rota.testing import Sandbox
 from typer.testing import CliRunner
 
@@ -136,6 +138,33 @@ def test_old_overlap_policies_warn_at_the_callers_line_and_not_when_they_run(san
     assert len(sandbox.advance("150m")) == 2
     schemas.check("job.submit", {"handler": "send", "when": {"every": 5, "overlap": overlap}})
     schemas.check("job.update", {"id": "hourly", "set": {"overlap": overlap}})
+
+
+def test_a_catchup_limit_above_the_maximum_warns_at_the_callers_line(sandbox):
+    sandbox.client.submit(send.call(), every("1h", catchup_limit=1000), name="hourly")
+    for ask in (
+        lambda: cron("0 2 * * *", catchup_limit=1001),
+        lambda: every(5, catchup_limit=1001),
+        lambda: when_from_json({"every": 5, "catchup_limit": 1001}),
+        lambda: sandbox.client.update("hourly", catchup_limit=1001),
+    ):
+        with pytest.warns(UserWarning, match="catchup_limit is 1001, but Rota runs at most the latest 1000") as caught:
+            ask()
+        assert [(each.filename, each.lineno) for each in caught] == [(__file__, ask.__code__.co_firstlineno)]
+    assert len(sandbox.advance("150m")) == 2  # the stored schedule causes no warning
+
+
+def test_commands_warn_of_a_catchup_limit_above_the_maximum(sandbox, rota):
+    sandbox.client.submit(send.call(), every("1h"), name="hourly")
+    _, warning = rota("update", "hourly", "--catchup-limit", "5000")
+    assert warning.startswith("rota: catchup_limit is 5000, but")
+
+
+def test_history_says_that_a_stored_catchup_limit_was_above_the_maximum():
+    schedule = Schedule.from_json({"every": 60, "misfire": "run_all", "catchup_limit": 5000})
+    start = datetime(2026, 1, 1, tzinfo=UTC)
+    (skipped,) = advance(schedule, "job", start, start.replace(day=2), live=0).skipped
+    assert (skipped.count, skipped.why) == (441, "misfire=run_all, catchup_limit=1000, the maximum, instead of 5000")
 
 
 def test_commands_know_buffered_runs_and_warn_on_stderr(sandbox, rota):
