@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from contextvars import Context as Variables
     from types import FrameType
 
-log = logging.getLogger("rota.workers.loops")  # users configure this name
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End
     from rota.workers.attempt import Attempt
 
-log = logging.getLogger("rota.workers.failures")  # users configure this name
+log = logging.getLogger("rota.workers.pipeline")  # users configure this name
 
 
 class IsolatedError(Exception):

@@ -10,8 +10,7 @@ import pytest
     [
         ("sched.scheduler.queue_depths", "sched.scheduler.depths"),
         ("workers.breaker_reports", "workers.pipeline"),
-        ("workers.event_loop", "workers.loops"),
-        ("workers.failure_log", "workers.failures"),
+        ("workers.failure_log", "workers.pipeline"),
         ("workers.message_upkeep", "workers.pipeline"),
         ("workers.worker_processes", "workers.family"),
     ],
