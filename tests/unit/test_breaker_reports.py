@@ -1,0 +1,60 @@
+"""What a worker reports about the services behind its limits."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from rota import Breaker, Limit
+from rota.sched.base.errors import Unreachable
+from rota.sched.model.attempts import End
+from rota.sched.model.limits import PauseLimit, ReportOutcomes
+from rota.workers.breaker_reports import BreakerReports
+
+SMTP = Limit("smtp", running=5, breaker=Breaker(on=(ConnectionError,)))
+ERROR = json.dumps({"type": "ConnectionError", "message": "away"})
+
+
+class Link:
+    """Records the changes of limits, unless the store is away."""
+
+    def __init__(self):
+        self.changes, self.away = [], False
+
+    async def run(self, change):
+        if self.away:
+            raise Unreachable("away")
+        self.changes.append(change)
+
+
+def reports(link, *ends):
+    """Reports that have noted these ends, each a kind and a pause."""
+    made = BreakerReports(SimpleNamespace(limits=lambda change: change), link, 7)
+    for kind, pause in ends:
+        made.record(SMTP, End(None, 1, kind, error=ERROR, hold=pause))
+    return made
+
+
+def facts(changes, *names):
+    return [(type(change), *(getattr(change, name) for name in names)) for change in changes]
+
+
+async def test_successes_alone_are_not_reported():
+    await reports(link := Link(), ("succeeded", None)).send()
+    assert link.changes == []
+
+
+async def test_a_fault_is_reported_once_with_the_outcomes_around_it():
+    made = reports(link := Link(), ("succeeded", None), ("release", None), ("snooze", 0.0), ("retry", None))
+    await made.send()
+    await made.send()
+    assert facts(link.changes, "outcomes") == [(ReportOutcomes, "010")]
+
+
+async def test_the_longest_pause_is_reported_after_an_outage_of_the_store():
+    made = reports(link := Link(), ("snooze", 30.0), ("snooze", 120.0), ("snooze", 5.0))
+    link.away = True
+    with pytest.raises(Unreachable):
+        await made.send()
+    link.away = False
+    await made.send()
+    assert facts(link.changes, "seconds") == [(PauseLimit, 120.0)]
