@@ -1,5 +1,6 @@
 """Tests of the SQL store's migrations that SQLite and MariaDB share. Each provides `new_url`, which makes an empty database."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -62,11 +63,19 @@ def rows(store, *without):
         return {table.name: sorted(connection.execute(sa.select(table)), key=repr) for table in tables}
 
 
+def parts(text):
+    """The columns and constraints of a table in SQLite, or a whole index. A migration adds a column at the end, wherever it belongs."""
+    if not text.startswith("CREATE TABLE"):
+        return [text]
+    return re.split(r",\s+(?![^()]*\))", text.partition("(")[2].strip().removesuffix(")").strip())
+
+
 def schema(store):
     """The definitions of all tables and indexes, in any order."""
     with store._engine.begin() as connection:
         if store.dialect == "sqlite":
-            return set(connection.exec_driver_sql("select name, sql from sqlite_master"))
+            texts = connection.exec_driver_sql("select name, coalesce(sql, '') from sqlite_master")
+            return {(name, part) for name, text in texts for part in parts(text)}
         names = connection.exec_driver_sql("show tables").scalars().all()
         texts = {name: connection.exec_driver_sql(f"show create table {name}").one()[1] for name in names}
         return {(name, line.rstrip(",")) for name, text in texts.items() for line in text.splitlines()}
