@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, assert_never
 
 from rota.sched.base.durations import count_text, duration_text, rough_text
 from rota.sched.base.errors import RotaError
@@ -18,6 +18,7 @@ from rota.sched.timing.ticks import fires
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rota.sched.model.states import State
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import JobView, Row
 
@@ -96,8 +97,18 @@ def _trouble(status: StatusView) -> Iterator[Reason]:
 
 
 def _live(run: Row, status: StatusView) -> Reason:
-    explained = {"held": _held, "retrying": _retrying, "running": _running, "waiting": _waiting}
-    return explained[run["state"]](run, status)
+    state: State = run["state"]
+    match state:
+        case "held":
+            return _held(run, status)
+        case "retrying":
+            return _retrying(run, status)
+        case "running":
+            return _running(run, status)
+        case "waiting":
+            return _waiting(run, status)
+        case _:
+            assert_never(state)
 
 
 def _held(run: Row, _: StatusView) -> Reason:

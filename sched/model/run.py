@@ -136,7 +136,7 @@ class Run(NamedTuple):
         return Dispatch(self.dispatch, *self.key, self.queue, self.handler[:100], self.tenant and self.tenant[:100])
 
     def may_begin(self, dispatch: int, now: str) -> bool:
-        """Whether the message with this dispatch number begins the run."""
+        """Whether the message with this dispatch number begins the run. BEGIN of the Postgres store decides the same in SQL."""
         match state := self.live_state:
             case "waiting":
                 ready = True
@@ -175,7 +175,10 @@ class Run(NamedTuple):
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:
-        """The run for a worker whose begin or end was refused. `lease_ends` is the end of its owner's lease."""
+        """The run for a worker whose begin or end was refused. `lease_ends` is the end of its owner's lease.
+
+        STANDINGS of the Postgres store does the same in SQL.
+        """
         match state := self.live_state:
             case None:
                 return Standing(None)

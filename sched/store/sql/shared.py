@@ -17,12 +17,11 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.access import Right, Sender
     from rota.sched.model.admission import Turns
-    from rota.sched.model.dead import DeadFilter
     from rota.sched.model.edits import Cancel, Cancelled
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.model.run import Run
+    from rota.sched.model.selection import Selection
     from rota.sched.store.transaction import Steps, Transaction
-    from rota.sched.store.views import Filter
 
 
 class Shared(Finding, Limiting):
@@ -79,7 +78,7 @@ class Shared(Finding, Limiting):
     # dead.py
 
     @abstractmethod
-    def chosen(self, columns: Any, at: Any, which: DeadFilter | Filter) -> Steps[list[Any]]: ...
+    def chosen(self, columns: Any, at: Any, which: Selection) -> Steps[list[Any]]: ...
 
     # handlers.py
 
