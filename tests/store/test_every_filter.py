@@ -1,0 +1,39 @@
+"""No store ignores a filter. A discard would otherwise take more runs than the user has selected."""
+
+from datetime import UTC, datetime
+
+import pytest
+from rota import Client
+from rota.sched.model.attempts import End
+from rota.sched.model.names import HandlerRow
+from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS
+from rota.sched.timing.schedule import after
+
+from tests.store.stores import on_every_store
+
+MISSES = {"since": datetime(2200, 1, 1, tzinfo=UTC), "until": datetime(2000, 1, 1, tzinfo=UTC), "arg": {"n": 2}}
+"""Values that match nothing. Any other filter gets a text."""
+
+
+@pytest.fixture
+def client(place):
+    """A client of a store with a job and a dead run. The text `other` names a queue, a handler and a job, but none of these two."""
+    house = place.house
+    house.run(house.store.announce([HandlerRow("other", "app", "other", {}, {})], ["other"]))
+    house.submit(house.job(when=after("1d")), other := house.job(when=after("1d"), key="other"))
+    house.cancel(other.id)
+    *_, begun = house.started()
+    house.run(house.store.settle([End(begun.key, begun.fence, "dead", "broken")]))
+    with Client.open(place.url) as client:
+        yield client
+
+
+@on_every_store
+def test_each_filter_narrows_lists_and_discards(client):
+    assert [len(list(rows)) for rows in (client.jobs(), client.dead())] == [1, 1]
+    for name in RUN_FILTERS:
+        miss = {name: MISSES.get(name, "other")}
+        assert name not in JOB_FILTERS or list(client.jobs(**miss)) == [], name
+        assert list(client.dead(**miss)) == [], name
+        assert client.discard(**miss).runs == [], name
+    assert len(client.discard(everything=True)) == 1
