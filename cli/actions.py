@@ -5,7 +5,7 @@ Both run the command itself. So they can do nothing that the command line cannot
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import check_filled
 from rota.sched.base.errors import UsageError
@@ -13,8 +13,6 @@ from rota.sched.model.selection import RUN_FILTERS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
-
-    from rota.sched.store.views import Row
 
 
 class Input(NamedTuple):
@@ -101,7 +99,7 @@ ACTIONS: dict[str, Action] = {
 }
 
 
-def runs_of(cause: Row, filters: Mapping[str, str] | None = None) -> dict[str, str]:
+def runs_of(cause: Mapping[str, Any], filters: Mapping[str, str] | None = None) -> dict[str, str]:
     """The options that select exactly the dead runs that a row of causes counts, under the filters of its screen.
 
     The first and the last death of the row leave out runs that die later, and those that the screen has not searched.

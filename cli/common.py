@@ -20,10 +20,10 @@ import typer
 from rota.cli.render import output
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST, check_filled, check_storable, quoted
-from rota.sched.base.durations import instant, seconds
+from rota.sched.base.durations import instant, rfc3339, seconds
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.member.settings import Settings
-from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, About, split_pairs
+from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
 from typer.core import TyperGroup
 
 if TYPE_CHECKING:
@@ -226,7 +226,19 @@ def keywords(options: Mapping[str, Any]) -> dict[str, Any]:
     return {**options, **{name: split_pairs(options[name] or (), f"--{name}") or None for name in pairs}}
 
 
+def options_for(filters: Mapping[str, Any]) -> list[str]:
+    """Returns a client's filters as the options of a command."""
+    words = []
+    for name, value in filters.items():
+        if RUN_FILTERS[name].form == "pairs":
+            words += [f"--{name}={key}={each}" for key, each in value.items()]
+        else:
+            words.append(f"--{name}={rfc3339(value) if RUN_FILTERS[name].form == 'time' else value}")
+    return words
+
+
 OF_RUNS = {**{name: _filter_option(name, about) for name, about in RUN_FILTERS.items()}, **STORE}
+OF_LIVE_RUNS = {name: OF_RUNS[name] for name in (*LIVE_FILTERS, *STORE)}
 OF_JOBS = {name: OF_RUNS[name] for name in (*JOB_FILTERS, *STORE)}
 DRY_RUN = {"dry_run": flag("--dry-run", "Change nothing, and print what would be done.")}
 REASON = {"reason": Annotated[text("The reason, for the job's record.", "TEXT"), MAY_BE_EMPTY]}

@@ -184,6 +184,8 @@ VALUES = (
     JobView,
     rota.JobRow,
     rota.RunRow,
+    rota.CauseRow,
+    rota.DayRow,
     rota.StatusView,
 )
 """Classes that users read and do not create."""

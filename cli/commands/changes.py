@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import DRY_RUN, OF_RUNS, REASON, STORE, command, count, flag, several, text
+from rota.cli.common import DRY_RUN, OF_LIVE_RUNS, REASON, STORE, command, count, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
@@ -52,7 +52,7 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
         **REASON,
         "running": flag("--running", "Also stop runs that are running."),
-        **{name: option for name, option in OF_RUNS.items() if name != "cause"},
+        **OF_LIVE_RUNS,
         "state": text(
             "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying or held.", "STATE"
         ),

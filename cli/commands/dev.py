@@ -148,7 +148,8 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
         members = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), worker)]
         if place is not None:
             members.append(asyncio.create_task(_serve_console(settings, place, stop)))
-        view, changes = asyncio.create_task(_show(store, link)), asyncio.create_task(_changed(before))
+        client = AsyncClient(store, "rota dev")
+        view, changes = asyncio.create_task(_show(client)), asyncio.create_task(_changed(before))
         ending = asyncio.create_task(stop.wait())
         await asyncio.wait([*members, view, changes, ending], return_when=asyncio.FIRST_COMPLETED)
         stop.set()
@@ -156,6 +157,7 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
             task.cancel()
         await asyncio.gather(view, ending, return_exceptions=True)
         await asyncio.gather(*members)
+        await client.close()
         await link.close()
     if view.done() and not view.cancelled():
         view.result()  # raises what has ended it
@@ -238,20 +240,21 @@ In Python, use Client.open("{store.masked_url}")
 """
 
 
-async def _show(store: Store, link: AsyncLink) -> None:
+async def _show(client: AsyncClient) -> None:
     """Prints runs as they end or fail."""
-    from rota.sched.store.views import Filter  # noqa: PLC0415 - as above
-
-    start = since = (await link.run(store.status())).now
+    start = since = (await client.status()).now
     seen: set[tuple[str, ...]] = set()
     while True:
         await asyncio.sleep(WATCH_SECONDS)
         rows: list[Row] = []
-        which = Filter(since=common.moment(since, "since"), limit=SHOWN + 1)
+        ended: dict[str, Any] = {"since": common.moment(since, "since"), "limit": SHOWN + 1}
         with suppress(RotaError):
-            for kind in ("history", "dead"):
-                rows += (await link.run(store.find(kind, which))).rows
-            rows += (await link.run(store.find("run", Filter(state="retrying", limit=SHOWN)))).rows
+            for found in (
+                client.runs(history=True, **ended),
+                client.dead(**ended),
+                client.runs(state="retrying", limit=SHOWN),
+            ):
+                rows += [dict(row) async for row in found]
         ends = {(_time(row), row["job_id"], row["scheduled_for"]): row for row in rows if _time(row) >= start}
         new = sorted(ends.keys() - seen)
         seen = set(ends)

@@ -15,31 +15,30 @@ import zlib
 from contextlib import contextmanager
 from datetime import date, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 from rota.cli.render import output
 from rota.sched.base.durations import count_text, size_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
-from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from rota.sched.client.client import Client
     from rota.sched.store.views import Row
 
 
-def export_day(client: Client, text: str, out: str | None, *, force: bool) -> None:
-    """Writes a day to a file. If `out` is `-`, writes it to stdout and the report to stderr."""
+def export_day(client: Client, text: str, out: str | None, which: Mapping[str, Any], *, force: bool) -> None:
+    """Writes the runs of a day that match `which` to a file. If `out` is `-`, writes it to stdout and the report to stderr."""
     day = _day(client, text)
     if out == "-":
         if sys.stdout.isatty():
             raise UsageError("--out is '-', but stdout is a terminal: redirect it to a file or a pipe")
-        done = _write(client, day, sys.stdout.buffer)
+        done = _write(client, day, which, sys.stdout.buffer)
     else:
         path = Path(out or f"rota-history-{day}.jsonl.gz")
         with _whole_file(path, force=force) as sink:
-            done = {**_write(client, day, sink), "file": str(path)}
+            done = {**_write(client, day, which, sink), "file": str(path)}
     if not done["complete"]:
         output.complain(f"{day} is not over yet: runs that end later are missing")
     line = f"{day}: {count_text(done['rows'], 'run')}, {size_text(done['bytes'])}"
@@ -63,23 +62,23 @@ def _day(client: Client, text: str) -> str:
     return str(date.fromisoformat(today) - timedelta(days=back))
 
 
-def _write(client: Client, day: str, sink: BinaryIO) -> Row:
+def _write(client: Client, day: str, which: Mapping[str, Any], sink: BinaryIO) -> Row:
     """Writes a day, and returns the report for `--json`. Raises NotFound if the store has no history of that day."""
-    days = {row["day"]: row for row in client.run(client.store.find("day", Filter())).rows}
+    days = {row["day"]: row for row in client.history_days()}
     if day not in days:
         raise NotFound(f"there is no history of {day}: `rota export --list` shows the available days")
     packer, digest = zlib.compressobj(9, wbits=31), hashlib.sha256()  # 31 selects the gzip format
-    rows, size, which = 0, 0, Filter(day=day)
-    while True:
-        page = client.run(client.store.find("history", which))
-        text = "".join(jsonlib.dumps(row, ensure_ascii=False) + "\n" for row in page.rows)
-        packed = packer.compress(text.encode()) + (packer.flush() if page.after is None else b"")
+    rows = size = 0
+
+    def put(packed: bytes) -> int:
         sink.write(packed)
         digest.update(packed)
-        rows, size = rows + len(page.rows), size + len(packed)
-        if page.after is None:
-            break
-        which = Filter(day=day, after=page.after)
+        return len(packed)
+
+    for run in client.runs(day=day, **which):
+        line = jsonlib.dumps({name: value for name, value in run.items() if name != "state"}, ensure_ascii=False)
+        rows, size = rows + 1, size + put(packer.compress(f"{line}\n".encode()))
+    size += put(packer.flush())
     written = {"bytes": size, "sha256": digest.hexdigest(), "complete": not days[day]["open"]}
     return {"day": day, "rows": rows, **written, "file": None}
 

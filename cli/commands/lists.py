@@ -8,14 +8,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from rota.cli import common
 from rota.cli.commands.submit import DEFINITION, given
-from rota.cli.common import BROKER, OF_JOBS, OF_RUNS, STORE, command, flag, text
+from rota.cli.common import BROKER, OF_JOBS, OF_LIVE_RUNS, OF_RUNS, STORE, command, flag, text
 from rota.cli.render import output, rows
 from rota.sched.base import deprecation
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.model.selection import checked
 from rota.sched.model.states import OUTCOMES, STATES
-from rota.sched.store.views import JOB_STATES, Filter
+from rota.sched.store.views import JOB_STATES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -37,16 +36,21 @@ LIMIT = {"limit": common.count(f"The most entries to list. Default: {SHOWN}.")}
     "rota jobs --queue mail",
     "rota jobs --arg customer_id=7",
     "rota jobs --state paused --json",
-    options={**OF_JOBS, **LIMIT, "state": text("Only jobs in this state: scheduled or paused.", "STATE")},
+    options={
+        **OF_JOBS,
+        **LIMIT,
+        "state": text("Only jobs in this state: scheduled or paused.", "STATE"),
+        "schedules": flag("--schedules", "Only schedules, without the jobs that run once."),
+    },
 )
-def jobs(store: str | None, limit: int | None, **which: Any) -> None:
+def jobs(store: str | None, limit: int | None, *, schedules: bool, **which: Any) -> None:
     """List scheduled jobs.
 
     The next job to run comes first. Jobs that have started or ended are not listed: see `rota runs`.
     """
     _check_state(which["state"], JOB_STATES)
     with common.client(store) as client:
-        _print("job", client.jobs(limit=limit or SHOWN, **common.keywords(which)))
+        _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN, **common.keywords(which)))
 
 
 @command(
@@ -89,7 +93,7 @@ def dead(store: str | None, limit: int | None, *, causes: bool, **which: Any) ->
     which = common.keywords(which)
     with common.client(store) as client:
         if causes:
-            _print("cause", client.run(client.store.find("cause", Filter(**checked(which), limit=limit or SHOWN))).rows)
+            _print("cause", client.causes(limit=limit or SHOWN, **which))
         else:
             _print("dead", client.dead(limit=limit or SHOWN, **which))
 
@@ -144,27 +148,32 @@ def status(store: str | None) -> None:
 
 @command(
     "rota top",
-    "rota top --interval 5s",
+    "rota top --interval 5s --queue mail",
     "rota top --json",
-    options={**STORE, "broker": text("A broker to name in the title. The command reads only the store.", "URL")},
+    options={**OF_RUNS, "broker": text("A broker to name in the title. The command reads only the store.", "URL")},
 )
 def top(
     interval: Annotated[str, typer.Option(metavar="D", help="Time between two updates, at least 0.1s.")] = "1s",
     store: str | None = None,
     broker: str | None = None,
+    **which: Any,
 ) -> None:
     """Show the live status, schedules, runs, dead runs and queues.
 
-    The last line shows the keys, which also open, pause, cancel and redrive what you choose. With --json, it prints the status as a JSON line at each update.
+    The last line shows the keys, which also open, pause, cancel and redrive what you choose. Filters narrow the lists of schedules,
+    runs and dead runs. With --json, it prints the status as a JSON line at each update.
     """
     from rota.cli.top.terminal import follow, run_top  # noqa: PLC0415
 
     pause = max(0.1, seconds(interval, "--interval"))
     url = common.settings("store", store=store).store
-    if output.scripted.get():
-        follow(url, pause)
+    which = _given(which)
+    if not output.scripted.get():
+        run_top(url, pause, broker, which)
+    elif which:
+        raise UsageError(f"--json together with --{min(which)}: the status has no filters, so use `rota runs --json`")
     else:
-        run_top(url, pause, broker)
+        follow(url, pause)
 
 
 @command(
@@ -253,38 +262,45 @@ def load(
 
     spread = seconds(jitter, "--jitter")
     with common.client(store) as client:
-        found = client.run(
-            client.store.find("schedule", Filter(**checked(common.keywords(which)), limit=limit and limit + 1))
-        )
-    show_load(found.rows[:limit], spread, cut=limit is not None and len(found.rows) > limit)
+        found = [dict(row) for row in client.schedules(limit=limit and limit + 1, **common.keywords(which))]
+    show_load(found[:limit], spread, cut=limit is not None and len(found) > limit)
 
 
 @command(
     "rota export --list",
     "rota export --day yesterday",
+    "rota export --day yesterday --tenant acme --out acme.jsonl.gz",
     "rota export --day 2026-11-30 --out - | aws s3 cp - s3://history/2026-11-30.jsonl.gz",
     options={
-        **STORE,
+        **OF_LIVE_RUNS,
+        "state": text("Only runs with this outcome, such as succeeded.", "STATE"),
         "day": text("The day (UTC) on which the runs ended: 2026-11-30, or yesterday.", "DAY"),
         "out": text("The file to write. Default: rota-history-DAY.jsonl.gz. - is stdout.", "FILE"),
         "days": flag("--list", "List the available days with their sizes, and when each will be deleted."),
         "force": flag("--force", "Replace an existing file."),
     },
 )
-def export(store: str | None, day: str | None, out: str | None, *, days: bool, force: bool) -> None:
+def export(store: str | None, day: str | None, out: str | None, *, days: bool, force: bool, **which: Any) -> None:
     """Export a day of history to a file.
 
-    The file has gzipped JSON lines, one for each run that ended on that day.
+    The file has gzipped JSON lines, one for each run that ended on that day and matches the filters.
     """
     from rota.cli.commands.export import export_day  # noqa: PLC0415
 
     if days == (day is not None):
         raise UsageError("give --day, or --list to see the available days")
+    which = _given(which)
+    if which and days:
+        raise UsageError(f"--list together with --{min(which)}: filters select the runs of a --day")
+    if which and out is None:
+        raise UsageError(
+            f"--{min(which)} exports a part of the day, and the default file stands for all of it: give --out"
+        )
     with common.client(store) as client:
         if day is None:
-            output.listing(client.run(client.store.find("day", Filter())).rows, rows.COLUMNS["day"], "no runs")
+            _print("day", client.history_days())
         else:
-            export_day(client, day, out, force=force)
+            export_day(client, day, out, which, force=force)
 
 
 @command("rota config", "rota config --json", options={**STORE, **BROKER})
@@ -305,6 +321,10 @@ def schema(name: Annotated[str | None, typer.Argument(metavar="NAME", help="Prin
 
     for each in schemas.NAMES if name is None else [name]:
         output.report(schemas.schema(each), dumps(schemas.schema(each), indent=2))
+
+
+def _given(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in common.keywords(options).items() if value is not None}
 
 
 def _print(kind: RowKind, found: Iterable[Mapping[str, Any]]) -> None:

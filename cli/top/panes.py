@@ -11,16 +11,19 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rich.text import Text
 from rota.cli.actions import ACTIONS, command, runs_of
+from rota.cli.common import options_for
 from rota.cli.render import output, rows
 from rota.cli.render.status import Rates, picture
+from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
-from rota.sched.store.views import Filter
+from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+    from rota.sched.client.client import Client
     from rota.sched.store.status import StatusView
-    from rota.sched.store.views import Row, RowKind
+    from rota.sched.store.views import Row
 
 LISTED = 500
 """The most rows of a pane."""
@@ -29,14 +32,16 @@ LISTED = 500
 class Pane(NamedTuple):
     """A list. The last column gets the rest of the line.
 
-    kind: the rows of the store that it lists. None for queues, which are in the status.
+    read: lists its rows, with a client and filters. None for queues, which are in the status.
+    filters: the filters that its rows can match.
     columns: the title, the width and the value of each column.
     keys: the actions of its rows by their keys. An action may depend on the row.
     target: the fields of the row that an action needs.
     """
 
     title: str
-    kind: RowKind | None
+    read: Callable[[Client, Mapping[str, Any]], Iterable[Mapping[str, Any]]] | None
+    filters: Collection[str]
     columns: Sequence[tuple[str, int, Callable[[Row], object]]]
     keys: Mapping[str, Callable[[Row], str]]
     target: Callable[[Row], dict[str, str]]
@@ -54,7 +59,8 @@ PANES = (
     None,  # the status
     Pane(
         "Schedules",
-        "schedule",
+        lambda client, which: client.schedules(recent=True, limit=LISTED, **which),
+        JOB_FILTERS,
         [
             ("NAME", 24, lambda job: job["name"] or short(job["id"])),
             ("NEXT RUN (UTC)", 19, lambda job: output.when(job["next_run_at"])),
@@ -66,7 +72,8 @@ PANES = (
     ),
     Pane(
         "Runs",
-        "run",
+        lambda client, which: client.runs(recent=True, limit=LISTED, **which),
+        LIVE_FILTERS,
         [
             ("RUN OF (UTC)", 19, lambda run: output.when(run["scheduled_for"])),
             ("STATE", 8, lambda run: run["state"]),
@@ -79,7 +86,8 @@ PANES = (
     ),
     Pane(
         "Dead",
-        "cause",
+        lambda client, which: client.causes(limit=LISTED, **which),
+        RUN_FILTERS,
         [
             ("RUNS", 5, lambda cause: cause["runs"]),
             ("HANDLER", 20, lambda cause: f"{cause['handler']} on {cause['queue']}"),
@@ -92,6 +100,7 @@ PANES = (
     Pane(
         "Queues",
         None,
+        (),
         [
             ("QUEUE", 30, lambda queue: queue["name"]),
             ("READY", 8, lambda queue: "?" if queue["ready"] is None else queue["ready"]),
@@ -109,13 +118,14 @@ PANES = (
 class Top:
     """The state of `rota top`, and its reactions to keys.
 
-    run: runs one of the store's transactions.
     store: the URL of the store, for the commands that keys start.
+    filters: the filters of the lists. Raises UsageError if one is invalid.
     """
 
-    def __init__(self, run: Callable[[Any], Any], source: Any, store: str) -> None:
-        self._run = run
-        self._source = source
+    def __init__(self, client: Client, store: str, filters: Mapping[str, Any]) -> None:
+        checked(filters)
+        self._client = client
+        self._filters = filters
         self._store = store
         self._rates = Rates()
         self.view: StatusView | None = None
@@ -132,14 +142,19 @@ class Top:
 
     def refresh(self) -> None:
         """Reads the status and the rows of the pane."""
-        self.view = self._run(self._source.status())
+        self.view = self._client.status()
         self._rates.add(self.view)
         pane, number = PANES[self._pane], self._pane
         if pane is None:
             return
-        found = self.view.queues
-        if pane.kind is not None:
-            found = self._run(self._source.find(pane.kind, Filter(recent=True, limit=LISTED))).rows
+        found: list[Row] = []
+        if pane.read is None:
+            found = self.view.queues
+        elif all(name in pane.filters for name in self._filters):
+            try:
+                found = [dict(row) for row in pane.read(self._client, self._filters)]
+            except Refused as error:  # for example, the job of a filter does not exist
+                self.note = str(error)
         if number == self._pane:  # the user has not changed it meanwhile
             self._rows = found
 
@@ -191,16 +206,19 @@ class Top:
             return
         row = found[min(self._cursor, len(found) - 1)]
         target = pane.target(row)
+        # A row that stands for many runs has counted only those that match the filters.
+        narrow = {name: value for name, value in self._filters.items() if name in pane.filters and name not in target}
+        more = [] if "id" in target else options_for(narrow)
         if key in {"enter", "right"}:
             words = (
                 ["show", target["id"]]
                 if "id" in target
                 else ["dead", *(f"--{n}={v}" for n, v in target.items() if n != "limit")]
             )
-            self._page, self._cursor = self._output(words).splitlines(), 0
+            self._page, self._cursor = self._output(words + more).splitlines(), 0
         elif choose := pane.keys.get(key):
             action = ACTIONS[choose(row)]
-            self._asked = command(action, {**{each.name: each.value for each in action.inputs}, **target})
+            self._asked = command(action, {**{each.name: each.value for each in action.inputs}, **target}) + more
 
     def _carry_out(self, words: list[str]) -> str:
         return " ".join(self._output(words).split("\n")[-3:])

@@ -10,11 +10,12 @@ import threading
 import time
 import tty
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
+from rota.cli.common import options_for
 from rota.cli.render import output
 from rota.cli.top.panes import Top
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
@@ -22,7 +23,7 @@ from rota.sched.base.masks import mask
 from rota.sched.client.client import Client
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
 KEYS = {
     b"\x1b[A": "up",
@@ -77,14 +78,15 @@ class Feed:
         return [*head, *body][:height]
 
 
-def run_top(store_url: str, interval: float, broker: str | None = None) -> None:
+def run_top(store_url: str, interval: float, broker: str | None, filters: Mapping[str, Any]) -> None:
     """Shows the status until the user presses q or Ctrl-C. Raises UsageError without a terminal."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise UsageError("rota top needs a terminal: use `rota top --json` in scripts")
     client = Client.open(store_url)
-    top = Top(client.run, client.store, store_url)
+    top = Top(client, store_url, filters)
     feed = Feed(top, interval)
     title = f"{client.store.masked_url}   {mask(broker)}" if broker else client.store.masked_url
+    title = " ".join([*options_for(filters), title])
     console = Console(highlight=False, markup=False, emoji=False)
     threading.Thread(target=feed.run, name="status", daemon=True).start()
     with suppress(KeyboardInterrupt), _keys() as keys, Live(console=console, screen=True, auto_refresh=False) as live:

@@ -2,145 +2,55 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-import time
-from dataclasses import replace
+import shlex
 from datetime import UTC, datetime, timedelta
-from itertools import cycle
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.cli import common
 from rota.cli.actions import ACTIONS, runs_of
-from rota.cli.render.load import forecast
 from rota.cli.web.charts import STRIP, Bar, bars, strip
+from rota.cli.web.fields import filled, keywords, limit_of
 from rota.cli.web.formats import duration, plain
 from rota.sched.base.durations import count_text, seconds
-from rota.sched.base.errors import NotFound, RotaError, UsageError
-from rota.sched.client.client import AsyncClient
+from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.client.explain import explain
 from rota.sched.model.run import seconds_between
-from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, checked, split_pairs
+from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.status import DEGRADED
-from rota.sched.store.views import JOB_STATES, RECENT, Filter, JobView
+from rota.sched.store.views import JOB_STATES, RECENT, JobView
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping
+    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
-    from rota.sched.store.protocol import Store
-    from rota.sched.store.status import StatusView
-    from rota.sched.store.transaction import Transaction
-    from rota.sched.store.views import Row, RowKind
+    from rota.cli.web.connections import Desk
+    from rota.sched.client.client import AsyncClient
+    from rota.sched.store.views import Row, RunRow
 
     Context = dict[str, Any]
     Query = Mapping[str, str]
 
-CONNECTIONS = 3
-FRESH = 1.0
-"""Users who look at the same time share a status of this age, in seconds."""
-FORECAST = 60.0
-"""Users share a forecast of this age, in seconds."""
-PATIENCE = 10.0
-"""The longest wait for the store, in seconds."""
-
-
-class Desk:
-    """The connections to the store that all screens share."""
-
-    def __init__(self, store: Store) -> None:
-        self.store = store
-        self._clients = [AsyncClient(store, "web", PATIENCE) for _ in range(CONNECTIONS)]
-        self._turns = cycle(self._clients)
-        self._reading = asyncio.Lock()
-        self._status: tuple[float, StatusView | RotaError] | None = None
-        """The last status or error, with its time."""
-        self._forecasting = asyncio.Lock()
-        self._forecasts: dict[str, tuple[float, tuple[Row, list[str]]]] = {}
-
-    @property
-    def client(self) -> AsyncClient:
-        """The next client."""
-        return next(self._turns)
-
-    async def run(self, txn: Transaction[Any]) -> Any:
-        """Runs one of the store's transactions."""
-        return await self.client.run(txn)
-
-    async def find(self, kind: RowKind, which: Filter) -> list[Row]:
-        """Lists rows."""
-        return list((await self.run(self.store.find(kind, which))).rows)
-
-    async def status(self) -> StatusView:
-        """The status, at most FRESH seconds old."""
-        async with self._reading:
-            if self._status is None or time.monotonic() - self._status[0] > FRESH:
-                try:
-                    found: StatusView | RotaError = await self.client.status()
-                except RotaError as error:
-                    found = error
-                self._status = time.monotonic(), found
-            if isinstance(self._status[1], RotaError):
-                raise self._status[1]
-            return self._status[1]
-
-    async def forecast(self, which: Filter, jitter: float) -> tuple[Row, list[str]]:
-        """The load of the next 24 hours. It changes little within FORECAST seconds."""
-        key = repr((which, jitter))
-        async with self._forecasting:
-            at, known = self._forecasts.get(key, (0.0, None))
-            if known is None or time.monotonic() - at > FORECAST:
-                known = await asyncio.to_thread(forecast, await self.find("schedule", which), jitter)
-                self._forecasts = dict([*self._forecasts.items()][-20:]) | {key: (time.monotonic(), known)}
-            return known
-
-    async def close(self) -> None:
-        """Closes all connections."""
-        for client in self._clients:
-            await client.close()
-
 
 class Screen(NamedTuple):
-    """A screen: its title, its template, the command that shows the same, and what it needs."""
+    """A screen: its title, its template, and what it needs."""
 
     title: str
     template: str
-    command: str
     gather: Callable[[Desk, Query], Awaitable[Context]]
 
 
-# Filters.
-
-
-def filled(query: Query, names: Iterable[str]) -> dict[str, str]:
-    """The filters of these names that have a value in a screen's address."""
-    return {name: value for name in names if (value := query.get(name, "").strip())}
-
-
-def which(query: Query, names: Iterable[str] = tuple(JOB_FILTERS), **more: Any) -> Filter:
-    """Returns the filter of a screen's address. Raises UsageError if a value is invalid.
-
-    names: the filters that these rows have.
-    """
-    given: dict[str, Any] = filled(query, names)
-    for name, value in given.items():
-        if RUN_FILTERS[name].form == "time":
-            given[name] = common.moment(value, name)
-        elif RUN_FILTERS[name].form == "pairs":
-            given[name] = split_pairs([value], name)
-    limit = query.get("limit", "50")
-    if not limit.isdecimal() or len(limit) > 4 or not 0 < int(limit) <= 1000:
-        raise UsageError(f"limit {limit!r}: give a number from 1 to 1000")
-    return Filter(**checked(given), limit=int(limit), recent=True, **more)
-
-
-# Screens.
+def _searched(command: str, query: Query, names: Collection[str], *more: str) -> Context:
+    """The fields of a screen, the filters of its address that its rows lack, and the command that shows the same."""
+    options = [f"--{name}={value}" for name, value in filled(query, [*more, *names]).items()]
+    ignored = [name for name in filled(query, RUN_FILTERS) if name not in names]
+    return {"names": names, "ignored": ignored, "command": shlex.join([*command.split(), *options])}
 
 
 async def now(desk: Desk, _: Query) -> Context:
     """The health of the whole system, and the last hour."""
     status = await desk.status()
-    deaths = await desk.find("dead", Filter(recent=True, limit=5))
+    deaths = [run async for run in desk.client.dead(recent=True, limit=5)]
     ended, slowest = sum(each["ended"] for each in status.hour), max(each["late_s"] for each in status.hour)
     runs = [
         Bar(
@@ -152,6 +62,7 @@ async def now(desk: Desk, _: Query) -> Context:
     ]
     late = [Bar(each["late_s"], f"{each['minute'][11:16]} UTC: {duration(each['late_s'])}") for each in status.hour]
     return {
+        "command": "rota status",
         "troubles": [(word, *DEGRADED.get(word, ("", ""))) for word in status.degraded],
         "deaths": deaths,
         "ended": ended,
@@ -163,35 +74,43 @@ async def now(desk: Desk, _: Query) -> Context:
 
 async def schedules(desk: Desk, query: Query) -> Context:
     """All schedules, each with its latest outcomes."""
-    rows = await desk.find("schedule", which(query))
-    ids = [row["id"] for row in rows]
-    past: dict[str, list[Row]] = {each: [] for each in ids}
-    for kind in ("history", "dead") if ids else ():
-        for run in await desk.find(kind, Filter(jobs=ids, limit=STRIP)):
-            past[run["job_id"]].append({"outcome": "dead", **run})
-    return {"jobs": [(row, _strip(past[row["id"]])) for row in rows]}
+    found = desk.client.schedules(recent=True, limit=limit_of(query), **keywords(filled(query, JOB_FILTERS)))
+    rows = [row async for row in found]
+    past = await desk.client.last_runs([row["id"] for row in rows], STRIP)
+    jobs = [(row, _strip(past[row["id"]][::-1])) for row in rows]
+    return {"jobs": jobs, **_searched("rota jobs --schedules", query, JOB_FILTERS)}
 
 
-def _strip(runs: list[Row]) -> Any:
-    latest = sorted(runs, key=lambda run: str(run["scheduled_for"]))[-STRIP:]
+def _strip(latest: Sequence[RunRow]) -> Any:
     counts = ", ".join(
-        f"{sum(run['outcome'] == each for run in latest)} {each}" for each in {run["outcome"] for run in latest}
+        f"{sum(run['state'] == each for run in latest)} {each}" for each in {run["state"] for run in latest}
     )
     marks = [
-        (run["outcome"], f"{plain(run['scheduled_for'])}: {run['outcome']} {run['reason'] or ''}".strip())
-        for run in latest
+        (run["state"], f"{plain(run['scheduled_for'])}: {run['state']} {run['reason'] or ''}".strip()) for run in latest
     ]
     return strip(marks, f"the latest runs: {counts}" if latest else "no run has ended yet")
 
 
-_NOT_DEAD = tuple(name for name in RUN_FILTERS if name != "cause")
-LISTS: dict[str, tuple[RowKind, tuple[str, ...], tuple[str, ...]]] = {
-    "live": ("run", STATES, _NOT_DEAD),
-    "ended": ("history", tuple(each for each in OUTCOMES if each != "dead"), _NOT_DEAD),
-    "dead": ("dead", (), tuple(RUN_FILTERS)),
-    "upcoming": ("job", JOB_STATES, tuple(JOB_FILTERS)),
+class List(NamedTuple):
+    """A tab of the screen Runs: the client's method that reads it, the command that does, its states and its filters."""
+
+    read: Callable[[AsyncClient], Callable[..., Any]]
+    command: str
+    states: Sequence[str]
+    filters: Collection[str]
+
+
+LISTS = {
+    "live": List(lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS),
+    "ended": List(
+        lambda client: partial(client.runs, history=True),
+        "rota runs --history",
+        [each for each in OUTCOMES if each != "dead"],
+        LIVE_FILTERS,
+    ),
+    "dead": List(lambda client: client.dead, "rota dead", (), RUN_FILTERS),
+    "upcoming": List(lambda client: client.jobs, "rota jobs", JOB_STATES, JOB_FILTERS),
 }
-"""The lists of runs, each with its states and its filters."""
 
 
 async def runs(desk: Desk, query: Query) -> Context:
@@ -199,19 +118,22 @@ async def runs(desk: Desk, query: Query) -> Context:
     name = query.get("list", "live")
     if name not in LISTS:
         raise UsageError(f"list {name!r}: use one of {', '.join(LISTS)}")
-    kind, states, names = LISTS[name]
-    state = query.get("state") or None
-    if state is not None and state not in states:
-        raise UsageError(f"state {state!r}: use one of {', '.join(states)}")
-    page = await desk.run(desk.store.find(kind, which(query, names, state=state)))
-    covered = f"the runs that ended since {plain(page.since)}" if page.since else f"the latest {RECENT:,}"
-    return {"rows": page.rows, "list": name, "lists": list(LISTS), "states": states, "names": names, "covered": covered}
+    read, command, states, names = LISTS[name]
+    state = filled(query, ["state"])
+    if state and state["state"] not in states:
+        remedy = f"use one of {', '.join(states)}" if states else "leave it out for dead runs"
+        raise UsageError(f"state {state['state']!r}: {remedy}")
+    found = read(desk.client)(recent=True, limit=limit_of(query), **state, **keywords(filled(query, names)))
+    rows, since = [row async for row in found], found.searched_since
+    covered = f"the runs that ended since {plain(since)}" if since else f"the latest {RECENT:,}"
+    shown = {"rows": rows, "list": name, "lists": list(LISTS), "states": states, "covered": covered}
+    return shown | _searched(command, query, names, "state")
 
 
 async def job(desk: Desk, query: Query) -> Context:
     """A job, or one of its runs: first why it has not run, then everything else."""
     target, status = query.get("id", "").strip(), await desk.status()
-    client = desk.client
+    client, same = desk.client, {"target": target, "command": shlex.join(["rota", "show", target])}
     try:
         view = await client.get(target)
     except NotFound as error:
@@ -219,9 +141,9 @@ async def job(desk: Desk, query: Query) -> Context:
             reasons = await client.explain(target)
         except NotFound:
             raise error from None
-        return {"view": JobView(target, None), "reasons": reasons, "runs": [], "target": target}
+        return {"view": JobView(target, None), "reasons": reasons, "runs": [], **same}
     found = [(run, timeline(run)) for run in (*view.runs, *view.dead, *view.history)]
-    return {"view": view, "reasons": explain(view, status, target), "runs": found, "target": target}
+    return {"view": view, "reasons": explain(view, status, target), "runs": found, **same}
 
 
 class Moment(NamedTuple):
@@ -260,19 +182,21 @@ def _after(span: float) -> str:
 
 async def dead(desk: Desk, query: Query) -> Context:
     """Dead runs, grouped by what killed them. Each row comes with the options that select its runs."""
-    found = await desk.find("cause", which(query, RUN_FILTERS))
-    return {"causes": [(row, runs_of(row, filled(query, RUN_FILTERS))) for row in found], "searched": RECENT}
+    filters = filled(query, RUN_FILTERS)
+    found = desk.client.causes(limit=limit_of(query), **keywords(filters))
+    causes = [(row, runs_of(row, filters)) async for row in found]
+    return {"causes": causes, "searched": RECENT, **_searched("rota dead --causes", query, RUN_FILTERS)}
 
 
 async def queues(_desk: Desk, _query: Query) -> Context:
     """Queues, members and limits. The status has all of them."""
-    return {}
+    return {"command": "rota status"}
 
 
 async def load(desk: Desk, query: Query) -> Context:
     """The load of all schedules in the next 24 hours."""
     jitter = seconds(query.get("jitter") or "5m", "jitter")
-    value, broken = await desk.forecast(replace(which(query), limit=RECENT), jitter)
+    value, broken = await desk.forecast(filled(query, JOB_FILTERS), jitter)
     start = datetime.fromisoformat(value["from"]).astimezone(UTC)
 
     def chart(name: str) -> Any:
@@ -288,17 +212,18 @@ async def load(desk: Desk, query: Query) -> Context:
         "due": chart("per_minute"),
         "spread": chart("per_minute_with_jitter"),
         "jitter": jitter,
+        **_searched("rota load", query, JOB_FILTERS, "jitter"),
     }
 
 
 SCREENS = {
-    "/": Screen("Now", "now.html", "rota status", now),
-    "/schedules": Screen("Schedules", "schedules.html", "rota jobs", schedules),
-    "/runs": Screen("Runs", "runs.html", "rota runs", runs),
-    "/dead": Screen("Dead", "dead.html", "rota dead --causes", dead),
-    "/queues": Screen("Queues", "queues.html", "rota status", queues),
-    "/load": Screen("Next 24 hours", "load.html", "rota load", load),
-    "/job": Screen("Job", "job.html", "rota show", job),
+    "/": Screen("Now", "now.html", now),
+    "/schedules": Screen("Schedules", "schedules.html", schedules),
+    "/runs": Screen("Runs", "runs.html", runs),
+    "/dead": Screen("Dead", "dead.html", dead),
+    "/queues": Screen("Queues", "queues.html", queues),
+    "/load": Screen("Next 24 hours", "load.html", load),
+    "/job": Screen("Job", "job.html", job),
 }
 """The screens by their paths."""
 

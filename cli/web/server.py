@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-import shlex
 from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -23,12 +22,13 @@ import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
 from rota.cli.web.access import Access, Guard, User
+from rota.cli.web.connections import Desk
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
 from rota.cli.web.run_actions import Works
-from rota.cli.web.screens import SCREENS, Desk, ask
+from rota.cli.web.screens import SCREENS, ask
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
-from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS
+from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.store import open_store
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -38,7 +38,7 @@ from starlette.staticfiles import StaticFiles
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import AsyncIterator, Iterator, Mapping
+    from collections.abc import AsyncIterator, Iterator
 
     from rota.sched.member.settings import Settings
     from starlette.requests import Request
@@ -55,7 +55,7 @@ _TEMPLATES = jinja2.Environment(
     lstrip_blocks=True,
 )
 _TEMPLATES.filters |= WORDS
-_TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS, JOB_FILTERS=JOB_FILTERS)
+_TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS)
 
 
 def console(settings: Settings, access: Access) -> Starlette:
@@ -121,21 +121,11 @@ async def _render(request: Request, template: str, status: int = 200, **context:
 
 async def _screen(request: Request) -> Response:
     screen = SCREENS[request.url.path.removeprefix(request.scope.get("root_path", "")) or "/"]
+    for name in RUN_FILTERS:
+        if len(request.query_params.getlist(name)) > 1:
+            raise UsageError(f"the address has {name} twice, and a screen takes one value: remove the other")
     context = await screen.gather(request.app.state.desk, request.query_params)
-    same = _same(request.url.path, screen.command, request.query_params)
-    return await _render(request, screen.template, title=screen.title, command=same, **context)
-
-
-def _same(path: str, words: str, query: Mapping[str, str]) -> str:
-    """The command that shows the same in a terminal."""
-    if path.endswith("/job"):
-        return shlex.join(["rota", "show", query.get("id", "")])
-    words = {"ended": "rota runs --history", "dead": "rota dead", "upcoming": "rota jobs"}.get(
-        query.get("list", ""), words
-    )
-    names = ("state", *(JOB_FILTERS if words in {"rota jobs", "rota load"} else RUN_FILTERS))
-    options = [f"--{name}={value}" for name in names if (value := query.get(name))]
-    return shlex.join([*words.split(), *options])
+    return await _render(request, screen.template, title=screen.title, **context)
 
 
 async def _failed(request: Request, error: Exception) -> Response:

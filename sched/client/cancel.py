@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_callback, check_count, check_flags
 from rota.sched.base.errors import NotFound, Refused, UsageError
-from rota.sched.client.lists import check_state
+from rota.sched.client.lists import check_state, only_of_dead
 from rota.sched.model.dead import PORTION
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.names import find_handler
@@ -59,8 +59,10 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         raise UsageError(
             "nothing to cancel is selected: name a job or run, give a filter such as queue or handler, or select all"
         )
-    if "cause" in given:
-        raise UsageError("only dead runs have a cause, and they cannot be cancelled: discard them, or select by error")
+    if name := only_of_dead(which):
+        raise UsageError(
+            f"only dead runs have a {name}, and they cannot be cancelled: discard them, or select by error"
+        )
     kinds: list[RowKind] = []
     if state not in STATES and all(which.get(name) is None for name in RUN_FILTERS.keys() - JOB_FILTERS.keys()):
         kinds.append("job")

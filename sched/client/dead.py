@@ -64,11 +64,16 @@ def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **whi
     return DeadFilter(list(map(_key, runs)), **given)
 
 
-def selecting(store: Store, names: Sequence[str | RunKey], which: Which, *, everything: bool) -> Plan[DeadFilter]:
-    """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs."""
+def check_supported(store: Store, which: Mapping[str, Any]) -> None:
+    """Raises UsageError for a filter that the store would ignore in a redrive or discard."""
     for name in RUN_FILTERS.keys() - getattr(store, "dead_filters", BASIC_FILTERS):
         if which.get(name) is not None:
             raise UsageError(f"this store cannot select dead runs by {name}: list them with `rota dead`, and name them")
+
+
+def selecting(store: Store, names: Sequence[str | RunKey], which: Which, *, everything: bool) -> Plan[DeadFilter]:
+    """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs."""
+    check_supported(store, which)
     until = which.get("until")
     if until is not None and names and not any(isinstance(name, RunKey) or split_run(name)[1] for name in names):
         until, which = utc(until, "until"), {**which, "until": None}

@@ -1,63 +1,191 @@
-"""Turns the arguments of `jobs`, `runs` and `dead` into what a store lists."""
+"""Turns the arguments of `jobs`, `runs` and the other lists into what a store reads, and the store's pages into iterators."""
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from datetime import UTC, date, datetime, time
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from rota.sched.base.arguments import check_count, check_flags, quoted
-from rota.sched.base.errors import UsageError
-from rota.sched.model.selection import JOB_FILTERS, checked
+from rota.sched.base.errors import NotFound, UsageError
+from rota.sched.base.ids import id_range
+from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.views import JOB_STATES, Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Mapping, Sequence
 
-    from rota.sched.store.views import JobRow, Page, RowKind, RunRow
+    from rota.sched.client.plans import Plan
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.views import CauseRow, DayRow, JobRow, Page, RowKind, RunRow
 
-T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 
 PAGE = 1000
 """The most rows that a list without a limit reads at once."""
 
 
-class Listing(NamedTuple, Generic[T]):
-    """The request for a page of a list. `T` is the type of its rows."""
+class Listing(Generic[T_co]):
+    """A list that is read page by page.
 
-    kind: RowKind
-    which: Filter
+    day: a day of history that the store must still have after the last page.
+    """
 
-    def rows(self, page: Page) -> list[T]:
-        """The rows of a page. Each run gets a `state`, also if it has ended."""
+    def __init__(self, kind: RowKind, which: Filter, day: str | None = None) -> None:
+        self._kind = kind
+        self._which = which
+        self._day = day
+        self.ended = False
+        self.searched_since: str | None = None
+
+    def next_page(self, store: Store) -> Plan[Sequence[T_co]]:
+        """Reads the rows of the next page. Each run gets a `state`, also if it has ended."""
+        page: Page = yield store.find(self._kind, self._which)
+        self._which = replace(self._which, after=page.after)
+        self.ended, self.searched_since = page.after is None, page.since
+        if self.ended and self._day and self._day not in {each["day"] for each in (yield from history_days(store))}:
+            raise NotFound(f"there is no history of {self._day}: `rota export --list` shows the days that are kept")
         rows: list[Any] = page.rows
-        if self.kind in {"dead", "history"}:
+        if self._kind in {"dead", "history"}:
             return [row | {"state": row.get("outcome", "dead")} for row in rows]
         return rows
 
-    def following(self, page: Page) -> Listing[T] | None:
-        """The request for the next page. None after the last one."""
-        return None if page.after is None else Listing(self.kind, replace(self.which, after=page.after))
+
+class _Search:
+    _listing: Listing[Any]
+
+    @property
+    def searched_since(self) -> str | None:
+        """The time at which a `recent` search of history began, if it has left out older runs. The first row sets it."""
+        return self._listing.searched_since
 
 
-def of_jobs(which: Mapping[str, Any], state: str | None, limit: int | None) -> Listing[JobRow]:
-    """Lists jobs that have not ended. Raises UsageError for an invalid argument."""
+class Rows(_Search, Iterator[T_co]):
+    """The rows of a list. Between two pages it holds nothing of the store, so a loop can leave it at any time."""
+
+    def __init__(self, listing: Listing[T_co], read: Callable[[], Sequence[T_co]]) -> None:
+        def rows() -> Generator[T_co]:
+            while not listing.ended:
+                yield from read()
+
+        self._listing, self._rows = listing, rows()
+
+    def __next__(self) -> T_co:
+        return next(self._rows)
+
+    def close(self) -> None:
+        """Ends the iteration."""
+        self._rows.close()
+
+
+class AsyncRows(_Search, AsyncIterator[T_co]):
+    """The asyncio version of `Rows`."""
+
+    def __init__(self, listing: Listing[T_co], read: Callable[[], Awaitable[Sequence[T_co]]]) -> None:
+        async def rows() -> AsyncGenerator[T_co]:
+            while not listing.ended:
+                for row in await read():
+                    yield row
+
+        self._listing, self._rows = listing, rows()
+
+    async def __anext__(self) -> T_co:
+        return await anext(self._rows)
+
+    async def aclose(self) -> None:
+        """Ends the iteration."""
+        await self._rows.aclose()
+
+
+def of_jobs(
+    kind: RowKind, which: Mapping[str, Any], state: str | None, limit: int | None, *, recent: bool
+) -> Listing[JobRow]:
+    """Lists jobs that have not ended, or only schedules. Raises UsageError for an invalid argument."""
     check_state(state, JOB_STATES)
-    return Listing("job", _filter(checked(which, JOB_FILTERS), state, limit))
+    return Listing(kind, _filter(checked(which, JOB_FILTERS), state, limit, recent=recent))
 
 
-def of_runs(which: Mapping[str, Any], state: str | None, limit: int | None, *, history: bool) -> Listing[RunRow]:
+def of_runs(  # noqa: PLR0913 - the fields of the request
+    which: Mapping[str, Any],
+    state: str | None,
+    limit: int | None,
+    *,
+    recent: bool,
+    history: bool = False,
+    day: date | str | None = None,
+) -> Listing[RunRow]:
     """Lists live, dead or ended runs. Raises UsageError for an invalid argument."""
     check_flags(history=history)
     check_state(state, STATES + OUTCOMES)
-    given = checked(which)
-    if state == "dead" or (state is None and not history and "cause" in given):
-        return Listing("dead", _filter(given, None, limit))
-    if "cause" in given:
-        raise UsageError("only dead runs have a cause: give the state dead, or search other runs by error")
+    chosen, history = _filter(checked(which), state, limit, recent=recent), history or day is not None
+    if state == "dead" and day is not None:
+        raise UsageError("dead runs are not part of a day's history: select them with since and until")
+    if state == "dead" or (state is None and not history and only_of_dead(which)):
+        return Listing("dead", replace(chosen, state=None))
+    if name := only_of_dead(which):
+        raise UsageError(f"only dead runs have a {name}: give the state dead, or search other runs by error")
     if history and state in STATES:
         raise UsageError(f"history has no run that is {state}: leave out history, or give an outcome as the state")
-    return Listing("history" if history or state in OUTCOMES else "run", _filter(given, state, limit))
+    if day is not None:
+        return _of_day(_date(day), chosen)
+    return Listing("history" if history or state in OUTCOMES else "run", chosen)
+
+
+def _of_day(day: date, which: Filter) -> Listing[RunRow]:
+    """Lists a day of history. Stores read a whole day in an order of their own, which takes no filters."""
+    if which == Filter(limit=None, page=PAGE):
+        return Listing("history", Filter(day=str(day)), str(day))
+    first, last = (datetime.combine(day, edge, UTC) for edge in (time.min, time.max))
+    within = replace(which, since=max(first, which.since or first), until=min(last, which.until or last))
+    return Listing("history", within, str(day))
+
+
+def _date(day: object) -> date:
+    if isinstance(day, str):
+        with suppress(ValueError):
+            return date.fromisoformat(day)
+    if isinstance(day, date) and not isinstance(day, datetime):
+        return day
+    raise UsageError(f"day is {quoted(day)}: give a day (UTC) such as 2026-11-30")
+
+
+def of_causes(which: Mapping[str, Any], limit: int | None) -> Listing[CauseRow]:
+    """Lists the causes of the latest deaths. Raises UsageError for an invalid argument."""
+    return Listing("cause", _filter(checked(which), None, limit, recent=True))
+
+
+def history_days(store: Store) -> Plan[list[DayRow]]:
+    """Carries out `Client.history_days`."""
+    days: list[DayRow] = (yield store.find("day", Filter(limit=None))).rows
+    return days
+
+
+def last_runs(store: Store, jobs: Iterable[str], limit: int) -> Plan[dict[str, list[RunRow]]]:
+    """Carries out `Client.last_runs`. Raises UsageError for an invalid argument."""
+    check_count(limit, "limit")
+    if isinstance(jobs, str | bytes) or not isinstance(jobs, Iterable):
+        raise UsageError(f"jobs is {quoted(jobs)}: give a list of full ids")
+    found: dict[str, list[RunRow]] = {_full_id(job): [] for job in jobs}
+    for kind in ("history", "dead") if found else ():
+        for run in (yield from Listing[Any](kind, Filter(jobs=list(found), limit=limit)).next_page(store)):
+            found[run["job_id"]].append(run)
+    return {job: sorted(runs, key=itemgetter("scheduled_for"), reverse=True)[:limit] for job, runs in found.items()}
+
+
+def _full_id(job: object) -> str:
+    span = id_range(job) if isinstance(job, str) else None
+    if span is None or span.low != span.high:
+        raise UsageError(f"jobs has {quoted(job)}: give the full id of each job")
+    return span.low
+
+
+def only_of_dead(which: Mapping[str, Any]) -> str | None:
+    """The name of a given filter that selects only dead runs."""
+    return next((name for name in RUN_FILTERS if name not in LIVE_FILTERS and which.get(name) is not None), None)
 
 
 def check_state(state: object, allowed: Sequence[str]) -> None:
@@ -66,7 +194,8 @@ def check_state(state: object, allowed: Sequence[str]) -> None:
         raise UsageError(f"state is {quoted(state)}: use one of {', '.join(allowed)}")
 
 
-def _filter(given: Mapping[str, Any], state: str | None, limit: int | None) -> Filter:
+def _filter(given: Mapping[str, Any], state: str | None, limit: int | None, *, recent: bool) -> Filter:
+    check_flags(recent=recent)
     if limit is not None:
         check_count(limit, "limit")
-    return Filter(**given, state=state, limit=limit, page=PAGE if limit is None else None)
+    return Filter(**given, state=state, limit=limit, recent=recent, page=None if limit or recent else PAGE)

@@ -58,6 +58,8 @@ if TYPE_CHECKING:
     from rota.sched.model.policy import Retry as Retry
     from rota.sched.model.request import Submission as Submission
     from rota.sched.store.status import StatusView as StatusView
+    from rota.sched.store.views import CauseRow as CauseRow
+    from rota.sched.store.views import DayRow as DayRow
     from rota.sched.store.views import JobRow as JobRow
     from rota.sched.store.views import JobView as JobView
     from rota.sched.store.views import RunRow as RunRow
@@ -82,7 +84,7 @@ _HOMES = {
     "model.policy": "Retry",
     "model.request": "Submission",
     "store.status": "StatusView",
-    "store.views": "JobRow JobView RunRow",
+    "store.views": "CauseRow DayRow JobRow JobView RunRow",
     "timing.schedule": "Schedule When after at cron every",
 }
 """The public names, by the module of `rota.sched` that defines them."""

@@ -16,7 +16,7 @@ from rota.sched.base.tracing import checked, following
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
 from rota.sched.broker.parked import USER_HEADER, sender
 from rota.sched.broker.topology import OWN
-from rota.sched.client.dead import dead_filter, how_to_redrive, redriving
+from rota.sched.client.dead import check_supported, dead_filter, how_to_redrive, redriving
 from rota.sched.gateway import schemas
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.access import Sender
@@ -36,6 +36,7 @@ from rota.sched.model.edits import (
 from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.request import Options, Submission, new_job
+from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.timing.schedule import when_from_json
 
 if TYPE_CHECKING:
@@ -177,16 +178,18 @@ def _by(delivery: Delivery, user: str) -> str:
 
 def _read_redrive(body: dict[str, Any], delivery: Delivery, user: str) -> Command:
     fields: dict[str, Any] = {"limit": REDRIVE_LIMIT, **body}
-    for edge in {"since", "until"} & body.keys():
-        fields[edge] = instant(body[edge], edge)
+    for name in body.keys() & RUN_FILTERS.keys():
+        if RUN_FILTERS[name].form == "time":
+            fields[name] = instant(body[name], name)
     runs, everything, args, rate = (fields.pop(name, None) for name in ("runs", "all", "args", "rate"))
     which = dead_filter(runs or [], everything=bool(everything), **fields)
     # New arguments also require the right to submit.
     which = replace(which, sender=Sender(user, ["redrive"] if args is None else ["redrive", "submit"]))
-    return partial(_redrive, which, how_to_redrive(_by(delivery, user), args, rate))
+    return partial(_redrive, body, which, how_to_redrive(_by(delivery, user), args, rate))
 
 
-def _redrive(which: DeadFilter, how: Redrive, store: Store) -> Plan[dict[str, Any]]:
+def _redrive(body: Mapping[str, Any], which: DeadFilter, how: Redrive, store: Store) -> Plan[dict[str, Any]]:
+    check_supported(store, body)
     return redriven((yield from redriving(store, which, how)))
 
 

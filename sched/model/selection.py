@@ -33,7 +33,7 @@ class About(NamedTuple):
     metavar, help: for the option of the command line.
     example: for the field of the console.
     form: whether the value is a text, a time, or pairs of names and values.
-    of_jobs: whether the filter also selects jobs that have not started.
+    of: the rows that it selects: all jobs and runs, only runs, or only dead runs.
     keyword: the name that users write, if the field has another one.
     """
 
@@ -41,7 +41,7 @@ class About(NamedTuple):
     help: str
     example: str = ""
     form: Literal["text", "time", "pairs"] = "text"
-    of_jobs: bool = True
+    of: Literal["all", "runs", "dead"] = "all"
     keyword: str = ""
 
 
@@ -81,12 +81,12 @@ class Selection:
     )
     error: str | None = field(
         default=None,
-        metadata={"about": About("TEXT", "Only runs with this text in their errors.", "text", of_jobs=False)},
+        metadata={"about": About("TEXT", "Only runs with this text in their errors.", "text", of="runs")},
     )
     cause: str | None = field(
         default=None,
         metadata={
-            "about": About("CAUSE", "Only dead runs with this cause, as `rota dead --causes` prints it.", of_jobs=False)
+            "about": About("CAUSE", "Only dead runs with this cause, as `rota dead --causes` prints it.", of="dead")
         },
     )
     since: datetime | None = field(
@@ -144,7 +144,9 @@ class RunKeywords(JobKeywords, total=False):
 _FIELDS = {each.metadata["about"].keyword or each.name: each for each in fields(Selection)}
 RUN_FILTERS: dict[str, About] = {name: each.metadata["about"] for name, each in _FIELDS.items()}
 """All filters, by the names that users write."""
-JOB_FILTERS = {name: about for name, about in RUN_FILTERS.items() if about.of_jobs}
+JOB_FILTERS = {name: about for name, about in RUN_FILTERS.items() if about.of == "all"}
+LIVE_FILTERS = {name: about for name, about in RUN_FILTERS.items() if about.of != "dead"}
+"""The filters of live runs and of history."""
 
 
 def checked(keywords: Mapping[str, Any], known: Collection[str] = tuple(RUN_FILTERS)) -> dict[str, Any]:

@@ -136,6 +136,35 @@ class RunRow(TypedDict):
     late_result: NotRequired[Literal["pending", "lost"] | None]
 
 
+class CauseRow(TypedDict):
+    """The dead runs of a queue and a handler that have the same cause, with the keys of `rota dead --causes --json`."""
+
+    queue: str
+    handler: str
+    cause: str
+    reason: str
+    """The reason of the latest death."""
+    runs: int
+    first_at: str
+    last_at: str
+
+
+class DayRow(TypedDict):
+    """A day (UTC) of history, with the keys of `rota export --list --json`. `rows` and `bytes` are estimates."""
+
+    day: str
+    rows: int
+    bytes: int
+    open: bool
+    """Whether the day is not over yet."""
+    goes_at: str | None
+    """The time when Rota deletes the day."""
+    late: bool
+    """Whether Rota should have deleted the day by now."""
+    why: str | None
+    """The reason why Rota could not delete the day."""
+
+
 @by_position("queue handler tenant state job jobs tick args cause error since until day after recent limit")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Filter(Selection):

@@ -11,7 +11,7 @@ def test_keys_open_filter_pause_and_redrive(fleet):
         client.submit(Call("noop", {}, "demo"), every("1d"), name="daily")
         client.submit(Call("fail", {"times": 9}, "demo"), retry={"attempts": 1})
         fleet.until("the dead run", lambda: fleet.value("select count(*) from rota.dead"))
-        top = Top(client.run, client.store, fleet.store)
+        top = Top(client, fleet.store, {})
 
         def screen(*keys: str) -> str:
             for key in keys:

@@ -72,8 +72,8 @@ ODD |= {"['']": [""], "'no'": "no"}
 MEANINGFUL = {
     "''": "reason by Client.name Client.open.name",
     "' '": "reason by Client.name Client.open.name",
-    "[]": "exclude items",
-    "{}": "args retry exclude",
+    "[]": "exclude items last_runs.jobs",
+    "{}": "args retry exclude last_runs.jobs",
     "0": "max_redrives wait.timeout jitter grace catchup_window base delay seconds duration",
     "'no'": "reason by name key queue tenant handler error cause target runs job",
 }
@@ -116,6 +116,10 @@ REQUESTS = {
     "apply": ({"app": app}, ()),
     "cancel": ({"target": "hourly"}, RunKeywords.__annotations__),
     "jobs": ({}, JobKeywords.__annotations__),
+    "schedules": ({}, JobKeywords.__annotations__),
+    "causes": ({}, RunKeywords.__annotations__),
+    "last_runs": ({"jobs": []}, ()),
+    "history_days": ({}, ()),
     "runs": ({}, RunKeywords.__annotations__),
     "dead": ({}, RunKeywords.__annotations__),
     "redrive": ({"queue": "shop"}, Which.__annotations__),
@@ -123,7 +127,7 @@ REQUESTS = {
 }
 
 
-@pytest.mark.parametrize("name", [name for name in vars(Requests) if not name.startswith("_") and name != "open"])
+@pytest.mark.parametrize("name", [name for name in dir(Requests) if not name.startswith("_") and name != "open"])
 def test_each_parameter_of_a_request_refuses_odd_values(box, name):
     valid, more = REQUESTS.get(name, ({"target": "hourly"}, ()))
     assert accepted(name, getattr(box.client, name), valid, more) == []

@@ -10,12 +10,19 @@ from typing import TYPE_CHECKING, Any, get_args
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault
 from rota.sched.broker.topology import COMMANDS
+from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.timing import policies
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
 NAMES = (*COMMANDS, "answer", "work", "bundle", "event")
+_FORMS = {
+    "text": {"type": "string", "minLength": 1},
+    "time": {"$ref": "instant"},
+    "pairs": {"type": "object", "description": "values by name, which are compared as text"},
+}
+"""The schemas of the filters that job.redrive.json does not describe more narrowly."""
 
 
 @cache
@@ -24,6 +31,9 @@ def schema(name: str) -> dict[str, Any]:
     if name not in NAMES:
         raise UsageError(f"there is no schema {name!r}: use one of {', '.join(NAMES)}")
     value: dict[str, Any] = _filled(_read(name))
+    if name == "job.redrive":
+        for each, about in RUN_FILTERS.items():
+            value["properties"].setdefault(each, _filled(_FORMS[about.form]))
     return value
 
 

@@ -1,0 +1,76 @@
+"""The console's connections to the store, and the answers that its users share."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from itertools import cycle
+from typing import TYPE_CHECKING
+
+from rota.cli.render.load import forecast
+from rota.cli.web.fields import keywords
+from rota.sched.base.errors import RotaError
+from rota.sched.client.client import AsyncClient
+from rota.sched.store.views import RECENT
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import Row
+
+CONNECTIONS = 3
+FRESH = 1.0
+"""Users who look at the same time share a status of this age, in seconds."""
+FORECAST = 60.0
+"""Users share a forecast of this age, in seconds."""
+PATIENCE = 10.0
+"""The longest wait for the store, in seconds."""
+
+
+class Desk:
+    """The connections to the store that all screens share."""
+
+    def __init__(self, store: Store) -> None:
+        self._clients = [AsyncClient(store, "web", PATIENCE) for _ in range(CONNECTIONS)]
+        self._turns = cycle(self._clients)
+        self._reading = asyncio.Lock()
+        self._status: tuple[float, StatusView | RotaError] | None = None
+        """The last status or error, with its time."""
+        self._forecasting = asyncio.Lock()
+        self._forecasts: dict[str, tuple[float, tuple[Row, list[str]]]] = {}
+
+    @property
+    def client(self) -> AsyncClient:
+        """The next client."""
+        return next(self._turns)
+
+    async def status(self) -> StatusView:
+        """The status, at most FRESH seconds old."""
+        async with self._reading:
+            if self._status is None or time.monotonic() - self._status[0] > FRESH:
+                try:
+                    found: StatusView | RotaError = await self.client.status()
+                except RotaError as error:
+                    found = error
+                self._status = time.monotonic(), found
+            if isinstance(self._status[1], RotaError):
+                raise self._status[1]
+            return self._status[1]
+
+    async def forecast(self, filters: Mapping[str, str], jitter: float) -> tuple[Row, list[str]]:
+        """The load of the next 24 hours. It changes little within FORECAST seconds."""
+        key = repr((filters, jitter))
+        async with self._forecasting:
+            at, known = self._forecasts.get(key, (0.0, None))
+            if known is None or time.monotonic() - at > FORECAST:
+                found = self.client.schedules(recent=True, limit=RECENT, **keywords(filters))
+                known = await asyncio.to_thread(forecast, [dict(row) async for row in found], jitter)
+                self._forecasts = dict([*self._forecasts.items()][-20:]) | {key: (time.monotonic(), known)}
+            return known
+
+    async def close(self) -> None:
+        """Closes all connections."""
+        for client in self._clients:
+            await client.close()

@@ -1,0 +1,36 @@
+"""Reads the filters and the limit of a screen from its address."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rota.cli.common import moment
+from rota.sched.base.errors import UsageError
+from rota.sched.model.selection import RUN_FILTERS, split_pairs
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+
+def filled(query: Mapping[str, str], names: Iterable[str]) -> dict[str, str]:
+    """The fields of these names that have a value."""
+    return {name: value for name in names if (value := query.get(name, "").strip())}
+
+
+def keywords(filters: Mapping[str, str]) -> dict[str, Any]:
+    """Returns filled fields as the keyword arguments of a client. Raises UsageError if a value is invalid."""
+    found: dict[str, Any] = dict(filters)
+    for name, value in filters.items():
+        if RUN_FILTERS[name].form == "time":
+            found[name] = moment(value, name)
+        elif RUN_FILTERS[name].form == "pairs":
+            found[name] = split_pairs([value], name)
+    return found
+
+
+def limit_of(query: Mapping[str, str]) -> int:
+    """The most rows of a screen. Raises UsageError if the value is invalid."""
+    limit = query.get("limit", "50")
+    if not limit.isdecimal() or len(limit) > 4 or not 0 < int(limit) <= 1000:
+        raise UsageError(f"limit {limit!r}: give a number from 1 to 1000")
+    return int(limit)

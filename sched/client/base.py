@@ -1,0 +1,122 @@
+"""The base of both clients: their settings, and the decorators that turn a plan into a method of both."""
+
+from __future__ import annotations
+
+import socket
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
+
+from rota.sched.base.arguments import check_text, quoted
+from rota.sched.base.durations import seconds
+from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.model import request as requests
+from rota.sched.store import open_store
+from rota.sched.store.protocol import PATIENCE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from typing import Self
+
+    from rota.sched.client.lists import AsyncRows, Listing, Rows
+    from rota.sched.client.plans import Plan
+    from rota.sched.model.policy import Duration
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Work
+
+P = ParamSpec("P")
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+
+class Blocking:
+    """Marks the client whose methods return their results."""
+
+
+class Awaited:
+    """Marks the client whose methods have to be awaited."""
+
+
+class _Request(Protocol[P, T_co]):
+    """The type of a request method. `Client` returns the result, and `AsyncClient` returns a coroutine."""
+
+    @overload
+    def __get__(self, client: Blocking, owner: type[Blocking]) -> Callable[P, T_co]: ...
+    @overload
+    def __get__(self, client: Awaited, owner: type[Awaited]) -> Callable[P, Coroutine[Any, Any, T_co]]: ...
+
+
+def request(plan: Callable[Concatenate[Any, P], Plan[T]]) -> _Request[P, T]:
+    """Turns a plan into a method that runs it."""
+
+    @wraps(plan)
+    def run(client: Any, *args: P.args, **kwargs: P.kwargs) -> Any:
+        return client._do(plan(client, *args, **kwargs))  # noqa: SLF001 - this is part of both classes
+
+    return cast("_Request[P, T]", run)
+
+
+class _List(Protocol[P, T_co]):
+    """The type of a method that lists rows. `Client` returns an iterator, and `AsyncClient` returns an async iterator."""
+
+    @overload
+    def __get__(self, client: Blocking, owner: type[Blocking]) -> Callable[P, Rows[T_co]]: ...
+    @overload
+    def __get__(self, client: Awaited, owner: type[Awaited]) -> Callable[P, AsyncRows[T_co]]: ...
+
+
+def listing(first: Callable[Concatenate[Any, P], Listing[T]]) -> _List[P, T]:
+    """Turns the request for a first page into a method that checks its arguments at once, and reads pages when they are needed."""
+
+    @wraps(first)
+    def run(client: Any, *args: P.args, **kwargs: P.kwargs) -> Any:
+        return client._rows(first(client, *args, **kwargs))  # noqa: SLF001 - this is part of both classes
+
+    return cast("_List[P, T]", run)
+
+
+class Base:
+    """The store and the settings of a client."""
+
+    def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
+        if name is not None:
+            check_text(name, "name", requests.SCOPE_LIMIT)
+        self.store = store
+        self.name = name or f"client@{socket.gethostname()}"
+        self._timeout = seconds(timeout, "timeout")
+        if not self._timeout:
+            raise UsageError(f"timeout is {quoted(timeout)}: give more than 0 seconds, or leave it out")
+
+    @classmethod
+    def open(cls, store_url: str, name: str | None = None, *, timeout: Duration = PATIENCE) -> Self:
+        """Creates a client for a store. It connects with its first request.
+
+            with Client.open("postgresql://rota:secret@127.0.0.1/rota") as client:
+                client.submit(send_invoice.call(invoice_id=7))
+
+        Args:
+            store_url: the URL of the store, as in ROTA_STORE.
+            name: the name of this client in the records of changes and redrives. Default: `client@HOST`.
+            timeout: the time after which a request without an answer raises Unreachable. An attempt to connect to Postgres gets
+                at least two seconds.
+
+        Raises:
+            UsageError: the URL is invalid.
+        """
+        return cls(open_store(store_url), name, timeout)
+
+    def _by(self, by: str | None) -> str:
+        """The name for the record of a change."""
+        return self.name if by is None or by == "" else by
+
+    def _work(self, plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
+        step = partial(next, plan)
+        while True:
+            try:
+                order = step()
+            except StopIteration as done:
+                answer: T = done.value
+                return answer
+            try:
+                step = partial(plan.send, (yield carry_out(order)))
+            except RotaError as error:
+                step = partial(plan.throw, error)

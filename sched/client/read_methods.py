@@ -1,0 +1,195 @@
+"""The methods of both clients that list, show and wait for jobs and runs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.ids import split_run
+from rota.sched.client import lists, plans
+from rota.sched.client.base import Base, listing, request
+from rota.sched.client.waiting import waiting
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from datetime import date
+    from typing import Unpack
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.client.explain import Reason
+    from rota.sched.client.lists import Listing
+    from rota.sched.client.plans import Plan
+    from rota.sched.handlers.handler import Handler
+    from rota.sched.model.job import JobRef
+    from rota.sched.model.policy import Duration
+    from rota.sched.model.selection import JobKeywords, RunKeywords
+    from rota.sched.model.states import Outcome, State
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import CauseRow, DayRow, JobRow, JobState, JobView, RunRow
+
+
+class ReadMethods(Base):
+    """The requests that change nothing."""
+
+    @request
+    def get(self, target: str) -> Plan[JobView]:
+        """Returns a job with its live, dead and ended runs.
+
+        Args:
+            target: the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` returns only that run.
+
+        Raises:
+            NotFound: the job does not exist.
+        """
+        return (yield from plans.single(self.store.show(*split_run(target))))
+
+    @listing
+    def jobs(
+        self,
+        *,
+        state: JobState | None = None,
+        limit: int | None = None,
+        recent: bool = False,
+        **which: Unpack[JobKeywords],
+    ) -> Listing[JobRow]:
+        """Lists the jobs that have not started, and the schedules that have not ended, as `rota jobs` does.
+
+            for job in client.jobs(queue="mail", state="paused"):
+                print(job["id"], job["next_run_at"])
+
+        Without a limit, this reads any number of rows page by page, in no particular order. With `AsyncClient`, use `async for`.
+
+        Args:
+            state: only jobs in this state.
+            limit: read only this many rows, in one request. The next job to run then comes first.
+            recent: search only the latest 20,000 rows or so, in one request. This takes a bounded time, however large the store is.
+            queue, handler, tenant: only jobs with these values.
+            job: only this job, by id, unique prefix of the id, name or key.
+            arg: only jobs with these arguments, by name. They are compared as text, so "7" finds the number 7, too.
+            since, until: only jobs that were submitted in this period.
+
+        Raises:
+            UsageError: a filter is unknown, empty or invalid.
+            NotFound: `job` does not exist. The iterator raises this.
+        """
+        return lists.of_jobs("job", which, state, limit, recent=recent)
+
+    @listing
+    def schedules(
+        self,
+        *,
+        state: JobState | None = None,
+        limit: int | None = None,
+        recent: bool = False,
+        **which: Unpack[JobKeywords],
+    ) -> Listing[JobRow]:
+        """Lists only the schedules among `jobs`, as `rota jobs --schedules` does. It takes the same arguments."""
+        return lists.of_jobs("schedule", which, state, limit, recent=recent)
+
+    @listing
+    def runs(
+        self,
+        *,
+        state: State | Outcome | None = None,
+        history: bool = False,
+        day: date | str | None = None,
+        limit: int | None = None,
+        recent: bool = False,
+        **which: Unpack[RunKeywords],
+    ) -> Listing[RunRow]:
+        """Lists live runs, or ended ones, as `rota runs` does. It pages like `jobs`, takes its filters, and raises the same errors.
+
+        Args:
+            state: only runs in this state. An outcome, such as "succeeded" or "dead", lists runs that have ended in this way.
+            history: list ended runs instead of live ones. Dead runs are not part of history.
+            day: list the history of this day (UTC), such as "2026-11-30", as `rota export` does. The iterator raises NotFound if
+                Rota does not keep that day, or deletes it meanwhile.
+            limit: read only this many rows, in one request. The latest run then comes first.
+            recent: as for `jobs`. With `until`, search the latest runs before that time. If the search has left out older history,
+                `searched_since` of the iterator is the time at which it began.
+            error: only runs with this text in their reason or errors. Case does not matter.
+            cause: only dead runs with this cause, as `rota dead --causes` prints it.
+            since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it.
+        """
+        return lists.of_runs(which, state, limit, history=history, day=day, recent=recent)
+
+    @listing
+    def dead(self, *, limit: int | None = None, recent: bool = False, **which: Unpack[RunKeywords]) -> Listing[RunRow]:
+        """Lists dead runs, as `rota dead` does. This is the same as `runs(state="dead")`."""
+        return lists.of_runs(which, "dead", limit, recent=recent)
+
+    @listing
+    def causes(self, *, limit: int | None = None, **which: Unpack[RunKeywords]) -> Listing[CauseRow]:
+        """Groups the latest 20,000 dead runs by queue, handler and cause, as `rota dead --causes` does.
+
+        The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes.
+        """
+        return lists.of_causes(which, limit)
+
+    @request
+    def last_runs(self, jobs: Iterable[str], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:
+        """Returns the last runs that have ended or died, for each of several jobs by its id. The latest tick comes first.
+
+            past = client.last_runs(job["id"] for job in client.schedules(queue="mail"))
+
+        Args:
+            jobs: the full ids of the jobs.
+            limit: the most runs of each job.
+        """
+        return (yield from lists.last_runs(self.store, jobs, limit))
+
+    @request
+    def history_days(self) -> Plan[list[DayRow]]:
+        """Returns the days of history that Rota keeps, the oldest first, as `rota export --list` does."""
+        return (yield from lists.history_days(self.store))
+
+    @request
+    def status(self) -> Plan[StatusView]:
+        """Returns the status of members, jobs, runs and queues, as `rota status` shows it."""
+        return (yield from plans.single(self.store.status()))
+
+    @request
+    def wait(
+        self,
+        target: str | JobRef | RunKey,
+        timeout: Duration | None = None,
+        *,
+        handler: Handler[..., Any] | None = None,
+    ) -> Plan[Any]:
+        """Waits until a run has ended, and returns its result: the handler's return value, or what it passed to `ctx.result`.
+
+        If `wait` knows the handler, the result has the type of the handler's return annotation. Otherwise it is JSON.
+
+        Reads the store again after 50 ms, and then less often, down to once a second. It continues after an outage of the store.
+        A dead run raises RunFailed at once. If you redrive the run, call `wait` again.
+
+        Args:
+            target: the result of `submit`, or the id or key of a job that runs once. For a schedule, one of its runs as `JOB@TIME`.
+            timeout: the longest time to wait. Default: without end. If the store does not answer, a request can take longer, up to
+                the timeout of this client.
+            handler: the job's handler. The result of `submit` already knows it.
+
+        Raises:
+            RunFailed: the run is dead, or was cancelled, skipped or discarded, or has expired. `outcome` and `reason` say why.
+            ResultLost: the run has succeeded, but the store does not have its result, or not unchanged. `reason` says why.
+            TimedOut: the run has not ended in time. This is also a `TimeoutError`. The message says what the run waits for.
+            UsageError: the job is a schedule, and you have not named a run.
+            NotFound: the job does not exist. A job that you submitted with `connection` exists after your commit.
+        """
+        return (yield from waiting(self.store, target, timeout, handler))
+
+    @request
+    def explain(self, target: str) -> Plan[list[Reason]]:
+        """Explains why a job has not run, or what happened to it.
+
+            for reason in client.explain("nightly-refresh"):
+                print(reason.text, reason.remedy)
+
+        The reason that matters most comes first. Each has a `code` for scripts, a `text`, and the command that helps as `remedy`.
+
+        Args:
+            target: the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` explains only that run.
+
+        Raises:
+            NotFound: the job does not exist. A full id always gets an explanation.
+        """
+        return (yield from plans.explaining(self.store, target))

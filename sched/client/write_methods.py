@@ -1,0 +1,304 @@
+"""The methods of both clients that submit and change jobs and runs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.client import dead, plans
+from rota.sched.client.base import Base, request
+from rota.sched.client.cancel import cancelling
+from rota.sched.client.declared import applying
+from rota.sched.handlers.unannotated_args import by_name
+from rota.sched.model import request as requests
+from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+    from typing import Unpack
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.client.dead import Progress, Which
+    from rota.sched.client.declared import Applied
+    from rota.sched.client.plans import Plan
+    from rota.sched.handlers.app import App
+    from rota.sched.model.dead import DeadResult
+    from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
+    from rota.sched.model.job import Call, JobRef
+    from rota.sched.model.request import Options, Parts, Submittable
+    from rota.sched.model.selection import RunKeywords
+    from rota.sched.model.states import State
+    from rota.sched.store.views import JobState
+    from rota.sched.timing.schedule import When
+
+
+class WriteMethods(Base):
+    """The requests that change the store."""
+
+    @request
+    def submit(
+        self,
+        call: Call,
+        when: When = Once(),  # noqa: B008 - immutable
+        *,
+        connection: object | None = None,
+        **options: Unpack[Options],
+    ) -> Plan[JobRef]:
+        """Submits a job and returns a reference to it. Once this returns, the job is stored and will run.
+
+            client.submit(send_invoice.call(invoice_id=7), after("5m"), key="invoice-7")
+
+        Args:
+            call: the handler and its arguments, from `handler.call(...)`.
+            when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
+            connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a psycopg
+                connection. The job exists once you commit. `AsyncClient` takes the asyncio versions.
+            key: an idempotency key. For 7 days, the same request with this key returns the same job instead of a new one.
+            on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
+                same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
+                if it has not started, and stores this one.
+            name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
+            queue: the queue of the job. Default: the handler's.
+            tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
+            retry: a `Retry`, or some of its numbers, such as `{"attempts": 3}`. Overrides the handler's policy.
+            timeout: the time limit of each attempt. Overrides the handler's.
+            expires: the time after the run's due time within which each attempt has to start. Otherwise the run expires.
+            expect: the longest time that a schedule may be without a successful run, such as "26h". After that, it is overdue, and
+                `rota status` says so.
+
+        Raises:
+            UsageError: an argument is invalid.
+            Conflict: the key or name belongs to another request.
+            Unreachable: the store did not answer, even after three more tries. The message says whether the job may have been
+                stored. With a key or a name, you can safely submit it again.
+        """
+        (ref,) = yield from plans.submitting(self.store, [requests.new_job(call, when, **options)], connection)
+        return ref
+
+    @request
+    def submit_many(self, items: Iterable[Submittable], *, connection: object | None = None) -> Plan[list[JobRef]]:
+        """Submits many jobs and returns their references in the same order. Each batch of 1000 takes one round trip.
+
+            client.submit_many(send_invoice.call(invoice_id=n) for n in range(5000))
+
+        Each batch is stored completely or not at all. Raises the same errors as `submit`.
+
+        Args:
+            items: calls, (call, when) tuples, or `Submission` objects for jobs with options.
+            connection: stores all jobs or none in a transaction of yours, as for `submit`.
+        """
+        return (yield from plans.submitting(self.store, requests.new_jobs(items), connection))
+
+    @request
+    def cancel(  # noqa: PLR0913 - the fields of the request
+        self,
+        target: str | None = None,
+        *,
+        running: bool = False,
+        reason: str | None = None,
+        everything: bool = False,
+        state: JobState | State | None = None,
+        limit: int | None = None,
+        dry_run: bool = False,
+        progress: Callable[[Cancelled], object] | None = None,
+        **which: Unpack[RunKeywords],
+    ) -> Plan[Cancelled]:
+        """Cancels a job and its runs that have not started, or a single run, or all jobs and live runs that match the filters.
+
+            client.cancel(handler="send_invoice", arg={"invoice_id": 7}, dry_run=True)
+
+        If the job has already ended, `nothing` is true in the result. Filters select what `jobs` and `runs` list, so a schedule that
+        matches ends, too. If the call is interrupted, the same call continues with the rest.
+
+        Args:
+            target: the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
+            running: also stop runs that are running. Async handlers are cancelled, and sync handlers see `ctx.cancelled`.
+            reason: a text for the history of the job.
+            everything: select all jobs and live runs, without a filter.
+            state: only jobs or only live runs in this state.
+            limit: the most jobs and single runs to cancel.
+            dry_run: change nothing, and return what would be done.
+            progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the
+                call stops.
+            which: the filters of `runs`, except `cause`. `error` selects only runs.
+
+        Raises:
+            UsageError: the call selects nothing, has both a target and filters, or a filter is empty.
+            NotFound: the job, queue or handler does not exist.
+        """
+        change = Cancel(self.name, reason, running=running)
+        how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress}
+        return (yield from cancelling(self.store, target, change, which, state=state, limit=limit, **how))
+
+    @request
+    def update(  # noqa: PLR0913 - the fields of the request
+        self,
+        /,
+        target: str,
+        when: When | None = None,
+        *,
+        args: Mapping[str, Any] | None = None,
+        version: int | None = None,
+        run_now: bool = False,
+        by: str | None = None,
+        reason: str | None = None,
+        **parts: Unpack[Parts],
+    ) -> Plan[Edited]:
+        """Changes a stored job. Everything that you do not name stays the same.
+
+            client.update("nightly-refresh", tz="Europe/Rome", misfire="skip", reason="moved")
+
+        No run is lost or doubled. The old definition decides about ticks that are already due, and the new schedule starts with
+        its first tick after now. You can safely send the same update again.
+
+        Args:
+            target: the job's id, a unique prefix of the id, its name or its key.
+            when: a new schedule, which replaces the old one with all its policies. For a job that runs once, a new time.
+            args: new arguments, by name. Dates, UUIDs and other types are converted, as by `handler.call`.
+            version: the version that you based your change on, from `get`. If someone has changed the job since, the update
+                fails.
+            run_now: also start an extra run now.
+            by: the name for the job's record of changes. Default: the name of this client.
+            reason: the reason for the record.
+            parts: new values for single fields: the parameters of `cron` and `every`, and `retry`, `timeout`, `expires`,
+                `expect` and `queue`. None restores the default. A `retry` given as a dict changes only the numbers in it.
+
+        Raises:
+            UsageError: the change is invalid or impossible.
+            NotFound: the job does not exist or has already ended.
+            Conflict: the job has another version. The message says who changed it.
+        """
+        args = by_name(args)
+        change = Update(self._by(by), reason, when=when, args=args, parts=parts, version=version, run_now=run_now)
+        return (yield from plans.surely(lambda _: self.store.change(target, change)))
+
+    @request
+    def pause(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+        """Pauses a job. Runs that schedulers have already claimed continue.
+
+        Args:
+            target: the job's id, a unique prefix of the id, its name or its key.
+            by: the name for the job's record of changes. Default: the name of this client.
+            reason: the reason for the record.
+
+        Raises:
+            NotFound: the job does not exist or has already ended.
+        """
+        return (yield from plans.single(self.store.change(target, Pause(self._by(by), reason))))
+
+    @request
+    def resume(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+        """Resumes a paused job. The misfire policy of a schedule decides which of the missed ticks run.
+
+        A job that runs once starts now if it is late. Takes the same arguments as `pause`, and raises the same errors.
+        """
+        return (yield from plans.single(self.store.change(target, Resume(self._by(by), reason))))
+
+    @request
+    def trigger(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[Triggered]:
+        """Starts an extra run of a schedule now, even if the schedule is paused. The schedule itself does not change.
+
+        Args:
+            target: the job's id, a unique prefix of the id, its name or its key.
+            by: the name for the job's record of changes. Default: the name of this client.
+            reason: the reason for the record.
+
+        Raises:
+            NotFound: the job does not exist or has already ended.
+            Refused: the job runs only once, or another run is alive and the overlap policy is not "allow".
+        """
+        change = Trigger(self._by(by), reason)
+        return (yield from plans.surely(lambda _: self.store.change(target, change)))
+
+    @request
+    def pause_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+        """Pauses a queue, including jobs that are submitted later. Runs that the broker already has continue.
+
+        The pause takes effect within seconds.
+
+        Args:
+            queue: the name of the queue.
+            by: the name of the user who pauses it. Default: the name of this client.
+            reason: the reason, as `rota status` shows it.
+        """
+        return (yield from plans.single(self.store.change(queue, Pause(self._by(by), reason, queue=True))))
+
+    @request
+    def resume_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+        """Resumes a paused queue. Its late jobs run as after an outage. Takes the same arguments as `pause_queue`."""
+        return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
+
+    @request
+    def apply(self, app: App, *, prune: bool = False, dry_run: bool = False) -> Plan[list[Applied]]:
+        """Stores the schedules that an app declares with `app.schedule`, as `rota apply` does.
+
+        Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`.
+
+        Args:
+            app: the app.
+            prune: also cancel its schedules that are no longer in the code.
+            dry_run: change nothing, and return what would be done.
+
+        Raises:
+            Conflict: the name of a schedule belongs to another app or to a submitted schedule. Then nothing has changed.
+        """
+        return (yield from applying(self.store, app, self.name, prune=prune, dry_run=dry_run))
+
+    @request
+    def redrive(
+        self,
+        *runs: str | RunKey,
+        everything: bool = False,
+        args: Mapping[str, Any] | None = None,
+        per_second: float | None = None,
+        dry_run: bool = False,
+        progress: Progress | None = None,
+        **which: Unpack[Which],
+    ) -> Plan[DeadResult]:
+        """Runs dead runs again: either the named runs, or all runs that match the filters. The oldest death comes first.
+
+            client.redrive(handler="send_invoice", error="timeout", per_second=10)
+
+        A redriven run gets all its attempts again, and `expires` counts from the redrive. Rota commits after each batch of up to
+        500 runs. If the redrive is interrupted, the same call continues with the rest.
+
+        Args:
+            runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs.
+            everything: select all dead runs, without a filter.
+            args: new arguments for the runs, as for `update`.
+            per_second: the rate at which the runs start. Default: all at once.
+            dry_run: change nothing, and return what would be done.
+            progress: a function that is called after each batch, with the result of the batch and the total number of dead runs
+                to read. If it raises an exception, the redrive stops.
+            queue, handler, tenant: only runs with these values.
+            job, arg: only runs of this job, or with these arguments, as for `jobs`.
+            error: only runs with this text in their reason or errors.
+            cause: only runs with this cause, as `rota dead --causes` prints it.
+            since, until: only runs that died in this period. `until` also works together with the names of jobs.
+            limit: the most runs to redrive.
+            max_redrives: skip runs that were already redriven this many times.
+
+        Raises:
+            UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
+        """
+        chosen = yield from dead.selecting(self.store, runs, which, everything=everything)
+        how = dead.how_to_redrive(self.name, by_name(args), per_second)
+        return (yield from dead.redriving(self.store, chosen, how, progress=progress, dry_run=dry_run))
+
+    @request
+    def discard(
+        self,
+        *runs: str | RunKey,
+        everything: bool = False,
+        reason: str | None = None,
+        dry_run: bool = False,
+        progress: Progress | None = None,
+        **which: Unpack[Which],
+    ) -> Plan[DeadResult]:
+        """Discards dead runs. They move to history with `reason` and the name of this client.
+
+        Selects the runs in the same way as `redrive`, and takes the same `dry_run` and `progress`.
+        """
+        chosen = yield from dead.selecting(self.store, runs, which, everything=everything)
+        why = dead.why_discarded(self.name, reason)
+        return (yield from dead.discarding(self.store, chosen, why, progress=progress, dry_run=dry_run))
