@@ -1,29 +1,26 @@
-"""Turns functions into commands. Commands share options, settings, a client, and exit codes."""
+"""Turns functions into commands. Commands share settings, a client, and exit codes."""
 
 from __future__ import annotations
 
 import getpass
-import json
 import os
 import socket
 import sys
 from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from functools import cache, wraps
 from inspect import Parameter, Signature, signature
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, get_args
+from typing import TYPE_CHECKING, Any, get_args
 
 import typer
+from rota.cli.options import MAY_BE_EMPTY, flag
 from rota.cli.render import output
 from rota.sched.base import deprecation
-from rota.sched.base.arguments import MOST, check_filled, check_storable, quoted
-from rota.sched.base.durations import instant, rfc3339, seconds
-from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.arguments import check_filled, check_storable, quoted
+from rota.sched.base.errors import RotaError
 from rota.sched.member.settings import Settings
-from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
 from typer.core import TyperGroup
 
 if TYPE_CHECKING:
@@ -148,10 +145,6 @@ def command(
     return add
 
 
-MAY_BE_EMPTY = "may be empty"
-"""Marks an option for which an empty value has a meaning of its own, or does no harm: `Annotated[text(...), MAY_BE_EMPTY]`."""
-
-
 def _refuse_empty(line: typer.Context, values: Mapping[str, Any]) -> None:
     """Raises UsageError for an empty option or argument, such as `--error "$UNSET"`."""
     for each in line.command.params:
@@ -159,89 +152,6 @@ def _refuse_empty(line: typer.Context, values: Mapping[str, Any]) -> None:
         what = each.opts[0] if each.param_type_name == "option" else f"the argument {each.metavar or each.name}"
         for word in value if isinstance(value, list | tuple) else [value]:
             check_filled(word, what)
-
-
-def text(help_text: str, metavar: str | None = None, *names: str, **more: Any) -> Any:
-    """An option with a value. It is named after the parameter, unless `names` are given."""
-    return Annotated[str | None, typer.Option(*names, metavar=metavar, help=help_text, **more)]
-
-
-def count(help_text: str, least: int = 1) -> Any:
-    """An option with a whole number."""
-    return Annotated[int | None, typer.Option(metavar="N", min=least, max=MOST, help=help_text)]
-
-
-def flag(name: str, help_text: str) -> Any:
-    """An option without a value."""
-    return Annotated[bool, typer.Option(name, help=help_text)]
-
-
-def several(metavar: str, help_text: str) -> Any:
-    """An argument that can occur any number of times."""
-    return Annotated[list[str] | None, typer.Argument(metavar=metavar, help=help_text)]
-
-
-def moment(value: str | None, what: str) -> datetime | None:
-    """Parses an instant, or a duration before now by this host's clock. `what` is the name of the option."""
-    if value is None:
-        return None
-    check_filled(value, what)
-    if value[-1:] in "smhdw" or value.isdigit():
-        return datetime.now(UTC) - timedelta(seconds=seconds(value, what))
-    return instant(value, what)
-
-
-def json_object(value: str | None) -> dict[str, Any] | None:
-    """Parses the JSON object of --args. Raises UsageError if it is invalid."""
-    if value is None:
-        return None
-    try:
-        found = json.loads(value)
-    except (ValueError, RecursionError) as error:
-        raise UsageError(f"--args is {value!r:.200}, not JSON: {error}; quote it, for example '{{\"n\": 1}}'") from None
-    if not isinstance(found, dict):
-        raise UsageError(f"--args is {value!r:.200}: give a JSON object with the arguments by name")
-    return found
-
-
-STORE = {"store": text("The store. Default: ROTA_STORE, or that of `rota dev` in this folder.", "URL")}
-BROKER = {
-    "broker": text("The broker. Default: ROTA_BROKER.", "URL"),
-    "namespace": text("The namespace in the broker's vhost. Default: ROTA_NAMESPACE.", "NAME"),
-}
-
-
-def _filter_option(name: str, about: About) -> Any:
-    """The option for a filter."""
-    if about.form == "pairs":
-        return Annotated[list[str] | None, typer.Option(metavar=about.metavar, help=about.help)]
-    if about.form == "time":
-        return text(about.help, about.metavar, callback=lambda value: moment(value, f"--{name}"))
-    return text(about.help, about.metavar)
-
-
-def keywords(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the options of a command as the keyword arguments of a client."""
-    pairs = [name for name, about in RUN_FILTERS.items() if about.form == "pairs" and name in options]
-    return {**options, **{name: split_pairs(options[name] or (), f"--{name}") or None for name in pairs}}
-
-
-def options_for(filters: Mapping[str, Any]) -> list[str]:
-    """Returns a client's filters as the options of a command."""
-    words = []
-    for name, value in filters.items():
-        if RUN_FILTERS[name].form == "pairs":
-            words += [f"--{name}={key}={each}" for key, each in value.items()]
-        else:
-            words.append(f"--{name}={rfc3339(value) if RUN_FILTERS[name].form == 'time' else value}")
-    return words
-
-
-OF_RUNS = {**{name: _filter_option(name, about) for name, about in RUN_FILTERS.items()}, **STORE}
-OF_LIVE_RUNS = {name: OF_RUNS[name] for name in (*LIVE_FILTERS, *STORE)}
-OF_JOBS = {name: OF_RUNS[name] for name in (*JOB_FILTERS, *STORE)}
-DRY_RUN = {"dry_run": flag("--dry-run", "Change nothing, and print what would be done.")}
-REASON = {"reason": Annotated[text("The reason, for the job's record.", "TEXT"), MAY_BE_EMPTY]}
 
 
 DEV_FOLDER, DEV_FILE = ".rota", "dev.db"

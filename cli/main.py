@@ -7,7 +7,26 @@ import sys
 from typing import Annotated
 
 import typer
-from rota.cli.commands import access, apply, changes, dev, events, limits, lists, members, parked, redrive, submit, web  # noqa: F401 - they register commands
+from rota.cli.commands import (  # noqa: F401 - they register commands
+    access,
+    apply,
+    cancel_pause_trigger,
+    config_schema,
+    dev,
+    doctor,
+    events,
+    export,
+    limits,
+    lists,
+    members,
+    parked,
+    preview_load,
+    redrive,
+    show_explain,
+    status_top,
+    submit,
+    web,
+)
 from rota.cli.common import app, exit_codes
 
 

@@ -12,6 +12,9 @@ if TYPE_CHECKING:
 
 _STORE = "rota.sched.store"
 MOVED = {
+    "rota.sched.client.dead": "rota.sched.client.redrive",
+    "rota.sched.client.declared": "rota.sched.client.apply",
+    "rota.sched.client.waiting": "rota.sched.client.wait",
     "rota.sched.model.ledger": "rota.sched.model.run",
     "rota.sched.model.turns": "rota.sched.model.admission",
     "rota.sched.model.figures": "rota.sched.model.metrics",

@@ -29,7 +29,7 @@ from typing import IO, Any, NoReturn
 ROTA = str(Path(sys.executable).parent / "rota")
 ENABLED = os.environ.get("ROTA_TEST_FORK") != "0"
 PRELOADED = """
-rota.cli.main rota.cli.commands.doctor rota.sched.client.client rota.sched.scheduler.service rota.workers.service rota.workers.worker_processes
+rota.cli.main rota.cli.commands.doctor_checks rota.sched.client.client rota.sched.scheduler.service rota.workers.service rota.workers.worker_processes
 rota.sched.store.postgres.store rota.sched.broker.rabbitmq sqlalchemy.dialects.postgresql.psycopg sqlalchemy.ext.asyncio
 croniter rich.console rich.table
 """

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 from rota.cli import common
-from rota.cli.common import MAY_BE_EMPTY, STORE, add_group, command, text
+from rota.cli.common import add_group, command
+from rota.cli.options import MAY_BE_EMPTY, STORE, text
 from rota.cli.render import output
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name

@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 from rota.cli import common
-from rota.cli.common import STORE, command, flag
+from rota.cli.common import command
+from rota.cli.options import STORE, flag
 from rota.cli.render import output
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rota.sched.client.declared import Applied
+    from rota.sched.client.apply import Applied
 
 MARKS = {"added": "+", "changed": "~", "removed": "-", "left": " "}
 

@@ -21,9 +21,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
-from rota.cli import common, logs
+from rota.cli import logs
 from rota.cli.commands.web import address_of, load_server, open_socket
-from rota.cli.common import BROKER, DEV_FILE, DEV_FOLDER, command, text
+from rota.cli.common import DEV_FILE, DEV_FOLDER, command
+from rota.cli.options import BROKER, moment, text
 from rota.cli.render import output
 from rota.sched.base import extras
 from rota.sched.base.durations import count_text
@@ -247,7 +248,7 @@ async def _show(client: AsyncClient) -> None:
     while True:
         await asyncio.sleep(WATCH_SECONDS)
         rows: list[Row] = []
-        ended: dict[str, Any] = {"since": common.moment(since, "since"), "limit": SHOWN + 1}
+        ended: dict[str, Any] = {"since": moment(since, "since"), "limit": SHOWN + 1}
         with suppress(RotaError):
             for found in (
                 client.runs(history=True, **ended),

@@ -8,7 +8,8 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from rota.cli import common
-from rota.cli.common import BROKER, STORE, command, flag, several, text
+from rota.cli.common import command
+from rota.cli.options import BROKER, STORE, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import check_name

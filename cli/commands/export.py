@@ -17,7 +17,11 @@ from datetime import date, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
+from rota.cli import common
+from rota.cli.common import command
+from rota.cli.options import OF_LIVE_RUNS, flag, given_keywords, text
 from rota.cli.render import output
+from rota.cli.render.rows import COLUMNS
 from rota.sched.base.durations import count_text, size_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
 
@@ -28,7 +32,42 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 
-def export_day(client: Client, text: str, out: str | None, which: Mapping[str, Any], *, force: bool) -> None:
+@command(
+    "rota export --list",
+    "rota export --day yesterday",
+    "rota export --day yesterday --tenant acme --out acme.jsonl.gz",
+    "rota export --day 2026-11-30 --out - | aws s3 cp - s3://history/2026-11-30.jsonl.gz",
+    options={
+        **OF_LIVE_RUNS,
+        "state": text("Only runs with this outcome, such as succeeded.", "STATE"),
+        "day": text("The day (UTC) on which the runs ended: 2026-11-30, or yesterday.", "DAY"),
+        "out": text("The file to write. Default: rota-history-DAY.jsonl.gz. - is stdout.", "FILE"),
+        "days": flag("--list", "List the available days with their sizes, and when each will be deleted."),
+        "force": flag("--force", "Replace an existing file."),
+    },
+)
+def export(store: str | None, day: str | None, out: str | None, *, days: bool, force: bool, **which: Any) -> None:
+    """Export a day of history to a file.
+
+    The file has gzipped JSON lines, one for each run that ended on that day and matches the filters.
+    """
+    if days == (day is not None):
+        raise UsageError("give --day, or --list to see the available days")
+    which = given_keywords(which)
+    if which and days:
+        raise UsageError(f"--list together with --{min(which)}: filters select the runs of a --day")
+    if which and out is None:
+        raise UsageError(
+            f"--{min(which)} exports a part of the day, and the default file stands for all of it: give --out"
+        )
+    with common.client(store) as client:
+        if day is None:
+            output.listing([dict(row) for row in client.history_days()], COLUMNS["day"], "no runs")
+        else:
+            _export_day(client, day, out, which, force=force)
+
+
+def _export_day(client: Client, text: str, out: str | None, which: Mapping[str, Any], *, force: bool) -> None:
     """Writes the runs of a day that match `which` to a file. If `out` is `-`, writes it to stdout and the report to stderr."""
     day = _day(client, text)
     if out == "-":

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import MAY_BE_EMPTY, REASON, STORE, add_group, command, count, text
+from rota.cli.common import add_group, command
+from rota.cli.options import MAY_BE_EMPTY, REASON, STORE, count, text
 from rota.cli.render import output
 from rota.sched.base.durations import seconds
 

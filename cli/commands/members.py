@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common, logs
-from rota.cli.common import BROKER, STORE, command, flag, text
+from rota.cli.common import command
+from rota.cli.options import BROKER, STORE, flag, text
 from rota.cli.render import output
 from rota.sched.base import deprecation
 

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import BROKER, add_group, command, count, flag, several, text
+from rota.cli.common import add_group, command
+from rota.cli.options import BROKER, count, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
 

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, command, count, flag, json_object, several, text
+from rota.cli.common import command
+from rota.cli.options import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, count, flag, json_object, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.model.dead import ELSEWHERE, SPARED
@@ -53,7 +54,7 @@ def redrive(
 
     Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
     """
-    per_second, which = _rate(rate), common.keywords(which)
+    per_second, which = _rate(rate), keywords(which)
     with common.client(store) as client, _Report("redriven", bool(runs), which["dry_run"]) as report:
         done = client.redrive(*(runs or []), args=args, per_second=per_second, progress=report.portion, **which)
         report.end(done, per_second)
@@ -69,7 +70,7 @@ def discard(runs: list[str] | None, store: str | None, **which: Any) -> None:
     Name the runs, or select them with filters. They move to history, with your name and the reason.
     """
     with common.client(store) as client, _Report("discarded", bool(runs), which["dry_run"]) as report:
-        report.end(client.discard(*(runs or []), progress=report.portion, **common.keywords(which)))
+        report.end(client.discard(*(runs or []), progress=report.portion, **keywords(which)))
 
 
 def _rate(text: str | None) -> float | None:

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import REASON, STORE, add_group, command, count, flag, json_object, text
+from rota.cli.common import add_group, command
+from rota.cli.options import REASON, STORE, count, flag, json_object, text
 from rota.cli.render import output
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import NotFound, ResultLost, RunFailed, TimedOut, UsageError

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rich.text import Text
 from rota.cli.actions import ACTIONS, command, runs_of
-from rota.cli.common import options_for
+from rota.cli.options import options_for
 from rota.cli.render import output, rows
 from rota.cli.render.status import Rates, picture
 from rota.sched.base.errors import Refused

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
-from rota.cli.common import options_for
+from rota.cli.options import options_for
 from rota.cli.render import output
 from rota.cli.top.panes import Top
 from rota.sched.base.errors import RotaError, Unreachable, UsageError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.cli.common import moment
+from rota.cli.options import moment
 from rota.sched.base.errors import UsageError
 from rota.sched.model.selection import RUN_FILTERS, split_pairs
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.ids import split_run
 from rota.sched.client import lists, plans
 from rota.sched.client.base import Base, listing, request
-from rota.sched.client.waiting import waiting
+from rota.sched.client.wait import waiting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

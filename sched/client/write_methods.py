@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.client import dead, plans
+from rota.sched.client import plans
+from rota.sched.client.apply import applying
 from rota.sched.client.base import Base, request
 from rota.sched.client.cancel import cancelling
-from rota.sched.client.declared import applying
+from rota.sched.client.redrive import discarding, how_to_redrive, redriving, selecting, why_discarded
 from rota.sched.handlers.unannotated_args import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
@@ -18,9 +19,9 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.client.dead import Progress, Which
-    from rota.sched.client.declared import Applied
+    from rota.sched.client.apply import Applied
     from rota.sched.client.plans import Plan
+    from rota.sched.client.redrive import Progress, Which
     from rota.sched.handlers.app import App
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
@@ -281,9 +282,9 @@ class WriteMethods(Base):
         Raises:
             UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
         """
-        chosen = yield from dead.selecting(self.store, runs, which, everything=everything)
-        how = dead.how_to_redrive(self.name, by_name(args), per_second)
-        return (yield from dead.redriving(self.store, chosen, how, progress=progress, dry_run=dry_run))
+        chosen = yield from selecting(self.store, runs, which, everything=everything)
+        how = how_to_redrive(self.name, by_name(args), per_second)
+        return (yield from redriving(self.store, chosen, how, progress=progress, dry_run=dry_run))
 
     @request
     def discard(
@@ -299,6 +300,6 @@ class WriteMethods(Base):
 
         Selects the runs in the same way as `redrive`, and takes the same `dry_run` and `progress`.
         """
-        chosen = yield from dead.selecting(self.store, runs, which, everything=everything)
-        why = dead.why_discarded(self.name, reason)
-        return (yield from dead.discarding(self.store, chosen, why, progress=progress, dry_run=dry_run))
+        chosen = yield from selecting(self.store, runs, which, everything=everything)
+        why = why_discarded(self.name, reason)
+        return (yield from discarding(self.store, chosen, why, progress=progress, dry_run=dry_run))

@@ -16,7 +16,7 @@ from rota.sched.base.tracing import checked, following
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
 from rota.sched.broker.parked import USER_HEADER, sender
 from rota.sched.broker.topology import OWN
-from rota.sched.client.dead import check_supported, dead_filter, how_to_redrive, redriving
+from rota.sched.client.redrive import check_supported, dead_filter, how_to_redrive, redriving
 from rota.sched.gateway import schemas
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.access import Sender

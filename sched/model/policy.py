@@ -90,7 +90,7 @@ class Policy:
     expires: the time after a run's due time within which each attempt has to start, in seconds.
     expect: the time within which a schedule has to succeed again, in seconds (`rota.sched.model.expect`).
     trace: the `traceparent` of the submitting code (`rota.sched.base.tracing`).
-    app: the app whose code declares the schedule (`rota.sched.client.declared`).
+    app: the app whose code declares the schedule (`rota.sched.client.apply`).
     """
 
     retry: Mapping[str, Any] | None = None

@@ -10,7 +10,7 @@ import pika
 import psycopg
 import pytest
 from rota import Client, __version__
-from rota.cli.commands.doctor import examine
+from rota.cli.commands.doctor_checks import examine
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.rabbitmq import policies
 from rota.sched.broker.topology import delay_route

@@ -19,6 +19,7 @@ import typer
 from rota import AsyncClient, Client, NotFound, UsageError, every
 from rota.cli import actions, common
 from rota.cli.main import app
+from rota.cli.options import options_for
 from rota.cli.top.panes import Top
 from rota.cli.web.access import Access
 from rota.cli.web.server import console
@@ -130,7 +131,7 @@ def pages(url, *addresses):
 
 
 def fields_for(which):
-    return urlencode([tuple(word.removeprefix("--").split("=", 1)) for word in common.options_for(which)])
+    return urlencode([tuple(word.removeprefix("--").split("=", 1)) for word in options_for(which)])
 
 
 def buttons(page, action):
@@ -158,7 +159,7 @@ def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
     sides = Sides(place.house)
     for kind in (kind for kind, names in FILTERS.items() if name in names):
         which, side = sides.example(name, kind)
-        options, query = common.options_for(which), fields_for(which)
+        options, query = options_for(which), fields_for(which)
         found = {str((method, more)): list(getattr(client, method)(**more, **which)) for method, more in METHODS[kind]}
         found |= {line: rota(*line.split(), *options) for line in LINES[kind]}
         for path, page in zip(SCREENS[kind], pages(place.url, *(each + query for each in SCREENS[kind])), strict=True):

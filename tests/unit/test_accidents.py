@@ -35,7 +35,7 @@ from rota.cli import actions
 from rota.cli.main import app as commands
 from rota.sched.base.ids import new_job_id
 from rota.sched.client.client import Requests
-from rota.sched.client.dead import Which
+from rota.sched.client.redrive import Which
 from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
 from rota.sched.handlers.app import ScheduleOptions

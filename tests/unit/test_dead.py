@@ -3,7 +3,7 @@
 import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import RunKey
-from rota.sched.client.dead import redriving
+from rota.sched.client.redrive import redriving
 from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
 
 from tests.unit.conftest import AnyStore

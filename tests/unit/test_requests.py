@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.base.errors import Conflict, Unreachable, UsageError
 from rota.sched.broker.messages import Delivery
-from rota.sched.client import dead, plans
+from rota.sched.client import plans, redrive
 from rota.sched.gateway import commands
 from rota.sched.handlers.app import App
 from rota.sched.model.job import JobRef, repetition
@@ -220,15 +220,15 @@ def test_a_conflict_names_the_key_the_job_and_a_remedy():
 
 def test_a_redrive_needs_a_valid_choice_of_runs():
     with pytest.raises(UsageError, match="no dead runs selected"):
-        dead.dead_filter([])
+        redrive.dead_filter([])
     with pytest.raises(UsageError, match="together"):
-        dead.dead_filter(["a@b"], queue="mail")
+        redrive.dead_filter(["a@b"], queue="mail")
     with pytest.raises(UsageError, match="limit is 0"):
-        dead.dead_filter([], queue="mail", limit=0)
+        redrive.dead_filter([], queue="mail", limit=0)
     with pytest.raises(UsageError, match="max_redrives is -1"):
-        dead.dead_filter([], everything=True, max_redrives=-1)
+        redrive.dead_filter([], everything=True, max_redrives=-1)
     with pytest.raises(UsageError, match="per_second is 0"):
-        dead.how_to_redrive("ann@here", None, 0)
+        redrive.how_to_redrive("ann@here", None, 0)
 
 
 class Props:

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import DRY_RUN, OF_LIVE_RUNS, REASON, STORE, command, count, flag, several, text
+from rota.cli.common import command
+from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, STORE, count, flag, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
@@ -67,7 +68,7 @@ def cancel(ids: list[str] | None, store: str | None, **which: Any) -> None:
     Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that have not started end at once.
     Running runs continue unless you give --running.
     """
-    which = common.keywords(which)
+    which = keywords(which)
     with common.client(store) as client:
         if not ids:
             _cancel_matches(client, which)

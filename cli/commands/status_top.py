@@ -1,0 +1,56 @@
+"""`rota status` shows the state of the whole system once, and `rota top` shows it live."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import typer
+from rota.cli import common
+from rota.cli.common import command
+from rota.cli.options import OF_RUNS, STORE, given_keywords, text
+from rota.cli.render import output
+from rota.sched.base.durations import seconds
+from rota.sched.base.errors import UsageError
+
+
+@command("rota status", "rota status --json", options=STORE)
+def status(store: str | None) -> None:
+    """Show the status of members, jobs, runs and queues."""
+    from rota.cli.render.status import picture  # noqa: PLC0415
+
+    with common.client(store) as client:
+        view = client.status()
+    if output.scripted.get():
+        output.emit(view.to_json())
+    else:
+        output.draw(*map(output.shown_line, picture(view, width=output.width())))
+
+
+@command(
+    "rota top",
+    "rota top --interval 5s --queue mail",
+    "rota top --json",
+    options={**OF_RUNS, "broker": text("A broker to name in the title. The command reads only the store.", "URL")},
+)
+def top(
+    interval: Annotated[str, typer.Option(metavar="D", help="Time between two updates, at least 0.1s.")] = "1s",
+    store: str | None = None,
+    broker: str | None = None,
+    **which: Any,
+) -> None:
+    """Show the live status, schedules, runs, dead runs and queues.
+
+    The last line shows the keys, which also open, pause, cancel and redrive what you choose. Filters narrow the lists of schedules,
+    runs and dead runs. With --json, it prints the status as a JSON line at each update.
+    """
+    from rota.cli.top.terminal import follow, run_top  # noqa: PLC0415
+
+    pause = max(0.1, seconds(interval, "--interval"))
+    url = common.settings("store", store=store).store
+    which = given_keywords(which)
+    if not output.scripted.get():
+        run_top(url, pause, broker, which)
+    elif which:
+        raise UsageError(f"--json together with --{min(which)}: the status has no filters, so use `rota runs --json`")
+    else:
+        follow(url, pause)
