@@ -75,5 +75,5 @@ def _as_json(value: object) -> str:
     if isinstance(value, list):
         return "[" + ", ".join(map(_as_json, value)) + "]"
     if isinstance(value, float):
-        return f"{Decimal(for_jsonb(repr(value))):f}"
+        return f"{Decimal(for_jsonb(json.dumps(value or 0.0))):f}"
     return json.dumps(value, ensure_ascii=False)

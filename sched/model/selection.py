@@ -6,7 +6,6 @@ a field here with its keyword, and a condition in each store (`postgres/selectio
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict, TypeVar
 from rota.sched.base.arguments import check_filled, check_storable, check_text, quoted
 from rota.sched.base.durations import utc
 from rota.sched.base.errors import UsageError
+from rota.sched.base.storable import as_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
@@ -176,15 +176,11 @@ def _pairs(pairs: object, what: str) -> dict[str, str]:
         _text(name, f"a name in {what}")
         with suppress(ValueError):  # a number with thousands of digits
             if isinstance(value, str | int | float):
-                found[name] = _as_text(value)
+                found[name] = as_text(value)
         if name not in found:
             raise UsageError(f"{what} {name!r} is {quoted(value)}: give a text, a number, True or False")
         check_storable(found[name], f"{what} {name!r}")
     return found
-
-
-def _as_text(value: object) -> str:
-    return value if isinstance(value, str) else json.dumps(value)
 
 
 def split_pairs(words: Iterable[str], what: str) -> dict[str, str]:
@@ -201,4 +197,4 @@ def split_pairs(words: Iterable[str], what: str) -> dict[str, str]:
 
 def has_args(args: Mapping[str, Any], wanted: Mapping[str, str]) -> bool:
     """Whether arguments have these values, as text. A missing argument and None match nothing."""
-    return all(args.get(name) is not None and _as_text(args[name]) == value for name, value in wanted.items())
+    return all(args.get(name) is not None and as_text(args[name]) == value for name, value in wanted.items())

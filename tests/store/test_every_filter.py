@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 
 import pytest
-from rota import Client
+from rota import Call, Client
 from rota.sched.model.attempts import End
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS
@@ -37,3 +37,18 @@ def test_each_filter_narrows_lists_and_discards(client):
         assert list(client.dead(**miss)) == [], name
         assert client.discard(**miss).runs == [], name
     assert len(client.discard(everything=True)) == 1
+
+
+@on_every_store
+def test_an_odd_argument_matches_the_same_text_in_every_store(client):
+    for value, *filters in (
+        (1.5e-7, 1.5e-7, "0.00000015"),
+        (1e16, 1e16, "10000000000000000.0"),
+        (-0.0, -0.0, "0.0"),
+        (["é", 1], '["é", 1]'),
+        ({"aa": 1, "b": None}, '{"b": null, "aa": 1}'),
+        ('é "1"', 'é "1"'),
+    ):
+        job = client.submit(Call("send", {"v": value}, "mail"))
+        for wanted in filters:
+            assert [row["id"] for row in client.jobs(arg={"v": wanted})] == [job.id], wanted

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -27,6 +28,9 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
     from rota.sched.model.selection import Selection
+
+_RESPELLED = re.compile(r"[\[{]|-?\d+\.\d+$")
+"""Matches the text of a list, an object or a float. The stored JSON may spell such a value in another way."""
 
 
 class DeadRuns(Base):
@@ -107,8 +111,9 @@ class DeadRuns(Base):
         where += [columns.tenant == which.tenant] if which.tenant is not None else []
         if which.job is not None:
             where.append(columns["job_id" if "job_id" in columns else "id"] == which.job)
-        for pair in (which.args or {}).items():
-            words = (json.dumps(each, ensure_ascii=False)[1:-1] for each in pair)
+        for key, value in (which.args or {}).items():
+            literal = (key,) if _RESPELLED.match(value) else (key, value)
+            words = (json.dumps(each, ensure_ascii=False)[1:-1] for each in literal)
             where += [columns.args.contains(word, autoescape=True) for word in words]
         where += [at >= rfc3339(which.since)] if which.since else []
         where += [at <= rfc3339(which.until)] if which.until else []
