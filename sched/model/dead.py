@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
-from rota.sched.model.selection import Selection, by_position, one_line
+from rota.sched.model.selection import Selection, by_position, escaped, one_line
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -46,7 +46,8 @@ def _cause(reason: str) -> str:
 
 def mentions(text: str, reason: str | None, errors: str | None) -> bool:
     """Whether a run's reason or its errors (JSON text) contain a text. Case does not matter."""
-    return text.lower() in f"{reason or ''} {errors or ''}".lower()
+    searched = f"{reason or ''} {errors or ''}".lower()
+    return text.lower() in searched or escaped(text).lower() in searched
 
 
 @by_position("keys queue handler tenant error cause since until max_redrives limit sender portion after ready_from")

@@ -6,6 +6,7 @@ a field here with its keyword, and a condition in each store (`postgres/selectio
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
@@ -193,6 +194,11 @@ def split_pairs(words: Iterable[str], what: str) -> dict[str, str]:
         if found.setdefault(name, value) != value:
             raise UsageError(f"{what} has two values for {name!r}, and nothing can match both: give one of them")
     return found
+
+
+def escaped(text: str) -> str:
+    """A text as it stands within a string of stored JSON, such as the errors of a run."""
+    return json.dumps(text, ensure_ascii=False)[1:-1]
 
 
 def has_args(args: Mapping[str, Any], wanted: Mapping[str, str]) -> bool:

@@ -9,14 +9,14 @@ import html
 import json
 import re
 import shlex
-from contextlib import redirect_stdout
+from contextlib import redirect_stdout, suppress
 from io import StringIO
 from types import SimpleNamespace
 from urllib.parse import parse_qsl, urlencode
 
 import pytest
 import typer
-from rota import AsyncClient, Client, NotFound, UsageError, every
+from rota import AsyncClient, Call, Client, NotFound, UsageError, every
 from rota.cli import actions, common
 from rota.cli.main import app
 from rota.cli.options import options_for
@@ -57,13 +57,13 @@ SCREENS = {
 PANES = {"job": "2", "live": "3", "dead": "4"}
 
 
-def end(house, kind, text, **fields):
+def end(house, kind, text, reason=None, **fields):
     """Submits a job, and ends its first attempt with an error. Returns its id."""
     job = house.job(**fields)
     house.submit(job)
     (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
-    error = json.dumps({"attempt": 1, "type": "OSError", "message": text})
-    house.run(house.store.settle([End(run.key, run.fence, kind, text, error=error, seconds=3600)]))
+    error = json.dumps({"attempt": 1, "type": "OSError", "message": text}, ensure_ascii=False)
+    house.run(house.store.settle([End(run.key, run.fence, kind, reason or text, error=error, seconds=3600)]))
     return job.id
 
 
@@ -268,3 +268,34 @@ def test_a_command_refuses_a_filter_that_would_mislead(place, client, line, caps
     with pytest.raises(SystemExit, match="2"):
         rota(*line.split())
     assert "--queue" in capsys.readouterr().err
+
+
+@on_every_store
+def test_an_error_is_found_by_text_that_json_escapes(place, client):
+    texts = ['no table "user"', "c:\\temp", "first\nsecond", '\u0141\xf3d\u017a "x"']
+    for kind in ("retry", "cancelled", "dead"):
+        for text in texts:
+            end(place.house, kind, text, reason="see its errors")
+    for text in texts:
+        found = (client.runs(error=text), client.runs(history=True, error=text), client.dead(error=text))
+        assert [[run["errors"][0]["message"] for run in each] for each in found] == [[text]] * 3
+        assert len(client.discard(error=text)) == 1
+
+
+@on_every_store
+def test_an_argument_is_found_by_its_value_or_its_json(place, client):
+    values = [1e-7, 1e20, 7.0, 7, True, [1, 2], {"a": "b"}, 'a"b', "\u0141\xf3d\u017a"]
+    client.submit_many(Call("send", {"n": value}, "mail") for value in values)
+    for value in values:
+        wanted = json.dumps(value) if isinstance(value, list | dict) else value
+        assert [job["args"]["n"] for job in client.jobs(arg={"n": wanted})] == [value]
+
+
+@on_every_store
+@pytest.mark.parametrize("which", [{"queue": "mail "}, {"handler": "send "}, {"tenant": "acme "}], ids=min)
+def test_a_name_with_a_space_at_its_end_is_another_name(place, client, which):
+    end(place.house, "dead", "why", tenant="acme")
+    assert list(client.dead(**which)) == []
+    with suppress(NotFound):
+        client.discard(**which)
+    assert len(list(client.dead())) == 1

@@ -5,13 +5,19 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.model.selection import Selection
+from rota.sched.model.selection import Selection, escaped
 from rota.sched.store.postgres.fragments import CAUSE, OF_HANDLER
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
 ERRORS = "concat(reason, ' ', errors::text)"
+
+
+def mentions(errors: str = ERRORS) -> str:
+    """The condition of the filter `error`, as `rota.sched.model.dead.mentions` has it. It reads the errors twice only if it must."""
+    found = f"strpos(lower({errors}), lower(%(error)s)) > 0"
+    return f"({found} or %(escaped)s <> %(error)s::text and strpos(lower({errors}), lower(%(escaped)s)) > 0)"
 
 
 def conditions(
@@ -28,7 +34,7 @@ def conditions(
         "job": f"{key} = %(job)s",
         "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
         "cause": f"{CAUSE} = %(cause)s",
-        "error": f"strpos(lower({errors}), lower(%(error)s)) > 0",
+        "error": mentions(errors),
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",
     }
@@ -39,6 +45,7 @@ def conditions(
 def parameters(which: Selection) -> dict[str, Any]:
     """The parameters of `conditions`."""
     values = {each.name: getattr(which, each.name) for each in fields(Selection) if each.name != "args"}
+    values["escaped"] = which.error and escaped(which.error)
     for n, (name, value) in enumerate((which.args or {}).items()):
         values |= {f"name_{n}": name, f"value_{n}": value}
     return values

@@ -15,7 +15,7 @@ from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.run import Run, shifted
-from rota.sched.model.selection import RUN_FILTERS, has_args
+from rota.sched.model.selection import RUN_FILTERS, escaped, has_args
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
@@ -113,8 +113,7 @@ class DeadRuns(Base):
             where.append(columns["job_id" if "job_id" in columns else "id"] == which.job)
         for key, value in (which.args or {}).items():
             literal = (key,) if _RESPELLED.match(value) else (key, value)
-            words = (json.dumps(each, ensure_ascii=False)[1:-1] for each in literal)
-            where += [columns.args.contains(word, autoescape=True) for word in words]
+            where += [columns.args.contains(escaped(word), autoescape=True) for word in literal]
         where += [at >= rfc3339(which.since)] if which.since else []
         where += [at <= rfc3339(which.until)] if which.until else []
         app, name = split_handler(which.handler) if which.handler is not None else (None, None)
@@ -123,9 +122,15 @@ class DeadRuns(Base):
 
 
 def passes(row: Any, which: Selection) -> bool:
-    """Whether a row matches the filters that Python checks, because each database has its own idea of case and of JSON."""
+    """Whether a row matches the filters that Python checks, because each database has its own idea of case and of JSON.
+
+    MariaDB also takes two names as equal if they differ only in spaces at their end.
+    """
     return (
-        (which.error is None or mentions(which.error, row.reason, row.errors))
+        which.queue in {None, row.queue}
+        and which.tenant in {None, row.tenant}
+        and (which.handler is None or split_handler(which.handler)[1] == row.handler)
+        and (which.error is None or mentions(which.error, row.reason, row.errors))
         and (which.cause is None or which.cause == cause_of(str(row.reason)))
         and (not which.args or has_args(storable.loads(row.args), which.args))
     )

@@ -16,6 +16,7 @@ from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.run import seconds_between, shifted
+from rota.sched.model.selection import escaped
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.common.find_job import find_job
@@ -105,7 +106,8 @@ class Reading(Base):
         exact = which.error is None
         if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
             text = sa.func.lower(sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.errors, ""))
-            where.append(text.contains(which.error.lower(), autoescape=True))
+            spellings = dict.fromkeys((which.error, escaped(which.error)))
+            where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
             exact = True
         limit = which.limit if exact and which.args is None and which.cause is None else None
         keys = [c[name] for name in _PAGED[kind]]

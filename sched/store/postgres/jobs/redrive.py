@@ -14,7 +14,7 @@ from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.postgres.fragments import CAUSE, JOB_TO_RUN, PAST, WAKE_CHANNEL, columns, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.shared import Shared
-from rota.sched.store.postgres.selection import conditions, parameters
+from rota.sched.store.postgres.selection import conditions, mentions, parameters
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def _select(rows: str) -> str:
     """The statement that reads one batch. Only here are the errors searched, because reading their text is expensive."""
     return f"""
 select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
-  (%(error)s::text is null or strpos(lower(concat(d.reason, ' ', d.errors::text)), lower(%(error)s)) > 0)
+  (%(error)s::text is null or {mentions()})
     and (%(cause)s::text is null or {CAUSE} = %(cause)s),
   coalesce(jsonb_array_length(d.lineage), 0),
   exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for)
