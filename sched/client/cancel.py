@@ -6,6 +6,7 @@ transaction of its own, which keeps no other job locked. After an interruption, 
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.arguments import check_callback, check_count, check_flags
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.lists import check_state, only_of_dead
-from rota.sched.model.dead import PORTION
+from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.names import find_handler
 from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, checked
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.model.edits import Cancel
     from rota.sched.store.protocol import Store
-    from rota.sched.store.views import Page, RowKind
+    from rota.sched.store.views import Page, Row, RowKind
 
 
 def cancelling(  # noqa: PLR0913 - the fields of the request
@@ -110,7 +111,7 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
             results = []
-            for row in page.rows:
+            for row in _with_error(page.rows, which.error):
                 if row.get("job_id") in taken:  # the cancel of its job has included this run
                     continue
                 target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
@@ -128,6 +129,15 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             if progress is not None and results:
                 progress(batches[-1])
     return replace(_total(batches), more=more)
+
+
+def _with_error(rows: list[Row], text: str | None) -> list[Row]:
+    """The rows with this text in their errors. A store may apply the filter `error` only to runs that have ended."""
+    if text is None:
+        return rows
+    return [
+        row for row in rows if row["errors"] and mentions(text, None, json.dumps(row["errors"], ensure_ascii=False))
+    ]
 
 
 def _total(parts: Sequence[Cancelled]) -> Cancelled:

@@ -5,13 +5,14 @@ import os
 import sqlite3
 import subprocess
 import sys
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
 import typer
-from rota import App, AsyncClient, JobRow, NoRetry, NotFound, Retry, RunRow, UsageError, after, every
+from rota import App, AsyncClient, CauseRow, DayRow, JobRow, NoRetry, NotFound, Retry, RunRow, UsageError, after, every
 from rota.cli import actions, common
 from rota.cli.main import app as commands
 from rota.sched.client import cancel, lists
@@ -80,6 +81,13 @@ async def test_an_async_client_lists_the_same(box):
         assert (await client.status()).dead == 5
 
 
+def test_a_recent_search_says_where_it_began(box, monkeypatch):
+    monkeypatch.setattr(reading, "RECENT", 3)
+    found = box.client.runs(history=True, recent=True)
+    ends = [run["ended_at"] for run in box.client.runs(history=True, limit=4)]
+    assert ([run["ended_at"] for run in found], found.searched_since) == (ends[:3], ends[3])
+
+
 def test_a_list_reads_a_page_only_when_it_is_needed(box, monkeypatch):
     find, asked = box.client.store.find, []
     monkeypatch.setattr(box.client.store, "find", lambda *request: asked.append(request) or find(*request))
@@ -101,7 +109,9 @@ def test_a_filter_that_can_match_nothing_is_refused(box, which):
         box.client.runs(**which)
 
 
-def test_the_types_have_the_keys_of_rows_and_filters():
+def test_the_types_have_the_keys_of_rows_and_filters(box):
+    assert CauseRow.__annotations__.keys() == next(box.client.causes()).keys()
+    assert DayRow.__annotations__.keys() == box.client.history_days()[0].keys()
     assert list(JobRow.__annotations__) == COLUMNS["job"].split()
     assert RunRow.__annotations__.keys() == {
         name for kind in ("run", "dead", "history") for name in COLUMNS[kind].split()
@@ -137,6 +147,13 @@ def test_a_store_that_does_not_know_a_filter_discards_nothing(box, monkeypatch):
     monkeypatch.setattr(box.client.store, "dead_filters", {"queue"})
     with pytest.raises(UsageError, match="cannot select dead runs by arg"):
         box.client.discard(queue="shop", arg={"n": 1})
+
+
+def test_a_store_that_searches_only_ended_runs_by_error_cancels_no_others(box, monkeypatch):
+    find = box.client.store.find
+    monkeypatch.setattr(box.client.store, "find", lambda kind, which: find(kind, replace(which, error=None)))
+    box.client.cancel(error="timeout 2")
+    assert numbers(box.client.runs()) == [0, 1, 3, 4]
 
 
 def test_a_cancel_takes_the_jobs_and_live_runs_that_match(box):
@@ -216,8 +233,12 @@ def test_mypy_finds_a_misspelled_policy_filter_and_key(tmp_path):
         "client.update('x', overlap='skpi')",
         "client.runs(tennant='x')",
         "next(client.jobs())['nmae']",
+        "next(client.causes())['rnus']",
+        "from rota import AsyncClient, Call, RunRow, When",
+        "async def first(client: AsyncClient) -> RunRow: return await anext(client.dead(recent=True))",
+        "async def wrong(client: AsyncClient) -> object: return await client.dead()",
     ]
     mypy = [sys.executable, "-m", "mypy", "--follow-imports=silent", "-c", "\n".join(lines)]
     env = {**os.environ, "MYPYPATH": str(tmp_path / "view")}
     done = subprocess.run(mypy, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-    assert {int(line.split(":")[1]) for line in done.stdout.splitlines() if ": error:" in line} == {3, 4, 5, 6, 7}
+    assert {int(line.split(":")[1]) for line in done.stdout.splitlines() if ": error:" in line} == {*range(3, 9), 11}
