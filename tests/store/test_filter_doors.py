@@ -29,6 +29,7 @@ from rota.sched.gateway import commands as amqp
 from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
 from rota.sched.model.attempts import End
+from rota.sched.model.names import HandlerRow
 from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.timing.schedule import Once
 
@@ -77,10 +78,12 @@ class Sides:
 
     @staticmethod
     def _fields(side):
-        return {name: f"{side}_{name}" for name in ("queue", "handler", "tenant")}
+        return {name: f"{side}_{name}" for name in ("queue", "handler", "tenant", "submitter")}
 
     def _fill(self, house, side):
         fields = self._fields(side) | {"args": json.dumps({"side": side})}
+        house.run(house.store.announce([HandlerRow(fields["handler"], "shop", fields["queue"], {})], [fields["queue"]]))
+        house.run(house.store.access(allow=[Right(fields["submitter"], "submit")]))
         schedule = house.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"{side}_name", **fields)
         house.submit(schedule)
         ends = {"live": "retry", "ended": "cancelled", "dead": "dead"}
