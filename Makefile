@@ -62,7 +62,7 @@ quick: lint ## run the linters and the tests that need no server, in about a min
 test: setup ## run all tests with real servers (TESTS="options for pytest")
 	@$(SERVICES) run -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
 
-test-latest: python ## run all tests with the newest dependencies instead of the locked ones
+test-latest: tools ## run all tests with the newest dependencies instead of the locked ones
 	@$(SERVICES) setup --latest
 	@$(SERVICES) run -- .rota/latest/bin/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
 

@@ -35,10 +35,10 @@ class Link:
         self.channel: Any = None
         self.ready = threading.Event()
         self._opened = opened
-        self._connection = pika.SelectConnection(
+        self._connection: pika.SelectConnection = pika.SelectConnection(
             pika.URLParameters(url),
             on_open_callback=self._on_open,
-            on_close_callback=lambda connection, _: connection.ioloop.stop(),
+            on_close_callback=lambda *_: self._connection.ioloop.stop(),
         )
         self._thread = threading.Thread(target=self._connection.ioloop.start, daemon=True)
         self._thread.start()

@@ -90,7 +90,7 @@ class Product:
         with pika.BlockingConnection(pika.URLParameters(self.bench.broker)) as connection:
             channel, messages, still = connection.channel(), -1, 0
             while still < 25:  # the number of bundles is unknown, so wait until no more arrive
-                count = channel.queue_declare(work_queue(QUEUE), passive=True).method.message_count
+                count = channel.queue_declare(work_queue(QUEUE), passive=True).method.message_count or 0
                 if count != messages:
                     messages, still, last = count, 0, self.bench.value(NOW)
                 still += 1

@@ -165,7 +165,8 @@ def _report(pid: int, status: int) -> NoReturn:
     def kill() -> None:
         with suppress(OSError):
             os.read(status, 1)
-        os.kill(pid, signal.SIGKILL)
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
 
     try:
         threading.Thread(target=kill).start()

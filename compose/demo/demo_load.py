@@ -117,7 +117,7 @@ def by_amqp(broker: str, acks: Acknowledged) -> None:
     """Publish commands as a service in any language would, every tenth one twice, and wait for the answers."""
     connection = pika.BlockingConnection(pika.URLParameters(broker))
     channel = _command_channel(connection)
-    answers = channel.queue_declare("", exclusive=True).method.queue
+    answers = str(channel.queue_declare("", exclusive=True).method.queue)
     for n in range(AMQP_JOBS):
         body = json.dumps({"handler": "effect", "args": {"key": f"amqp-{n}"}})
         properties = pika.BasicProperties(
@@ -129,13 +129,13 @@ def by_amqp(broker: str, acks: Acknowledged) -> None:
         if n % 20 == 0:
             connection.sleep(SPREAD / (AMQP_JOBS / 20) * 0.8)
     expected = AMQP_JOBS + AMQP_JOBS // 10
-    for count, (_, properties, body) in enumerate(channel.consume(answers, auto_ack=True, inactivity_timeout=30), 1):
-        if body is None:
+    for count, (_, about, reply) in enumerate(channel.consume(answers, auto_ack=True, inactivity_timeout=30), 1):
+        if about is None or reply is None:
             acks.errors.append("an AMQP command was not answered within 30 s")
             break
-        answer = json.loads(body)
+        answer = json.loads(reply)
         if answer.get("ok"):
-            acks.record(acks.effects, [answer["job_id"]], [properties.correlation_id])
+            acks.record(acks.effects, [answer["job_id"]], [str(about.correlation_id)])
         else:
             acks.errors.append(f"AMQP: {answer}")
         if count == expected:

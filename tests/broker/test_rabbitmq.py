@@ -8,11 +8,13 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote, urlsplit
 
+import pika
 import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.broker import conformance
 from rota.sched.broker.conformance import bodies
 from rota.sched.broker.rabbitmq import BrokerLink, LoginRefused, Outgoing, Publish, Publisher, RabbitMQ
+from rota.sched.broker.rabbitmq.channel import Calls
 from rota.sched.broker.rabbitmq.publisher import MAX_BODY
 from rota.sched.broker.topology import DEAD, DELIVERY_LIMIT, JOBS, PARKED, delay_route, rung, work_queue
 
@@ -117,7 +119,7 @@ async def test_thousands_of_pipelined_publishes_are_each_confirmed_once(broker_u
 
 REJECTED = [
     {"body": b"x" * (MAX_BODY + 1)},
-    {"headers": {"n": 1.5}},
+    {"headers": {"n": 1j}},
     {"headers": {"n": 2**63}},
     {"headers": {"n": "x" * 200_000}},
     {"headers": {"k" * 256: "x"}},
@@ -140,6 +142,33 @@ async def test_a_publish_that_would_close_the_channel_is_rejected_before_it_is_s
         fine = Outgoing(JOBS, "rota.q.mail", b"{}", "m", headers={"text": "é", "number": -(2**63)})
         assert await pair.publisher.send(fine) is Publish.CONFIRMED
         assert pair.publisher.wire is wire
+
+
+ODD = {
+    "a time beyond the year 9999": b"T" + (1_700_000_000_000).to_bytes(8),
+    "deep nesting": b"".join(b"A" + (5 * n).to_bytes(4) for n in range(100, -1, -1)),
+}
+
+
+@pytest.mark.parametrize("value", ODD.values(), ids=ODD)
+async def test_a_message_with_a_header_that_python_cannot_represent_arrives(broker_url, value):
+    class Odd(pika.BasicProperties):
+        def encode(self):
+            return [b"".join(super().encode()).replace(bytes(4), (2 + len(value)).to_bytes(4) + b"\x01h" + value, 1)]
+
+    async with Pair(broker_url) as pair:
+        calls = await Calls.open(pair.publisher.wire)
+        for body in (b"fetched", b"consumed"):
+            calls.raw.basic_publish(JOBS, "rota.q.mail", body, Odd(headers={}, message_id="m1"))
+        await until_async(lambda: has_both(pair))
+        fetched = await calls.get("rota.q.mail")
+        got = await pair.collect("rota.q.mail")
+        await until_async(lambda: got)
+        assert [(m.body, m.properties.message_id) for m in (fetched, *got)] == [(b"fetched", "m1"), (b"consumed", "m1")]
+
+
+async def has_both(pair):
+    return (await pair.publisher.passive("rota.q.mail")).messages == 2
 
 
 async def test_an_exception_in_an_outcome_callback_does_not_affect_other_publishes(broker_url, caplog):
@@ -286,7 +315,9 @@ async def test_a_consumer_that_the_broker_has_dropped_notices_it_and_starts_agai
     async with Pair(broker_url) as pair:
         got = await pair.collect(work_queue("mail"))
         calls = pair.consumer._calls
-        await calls.call(calls.raw.basic_cancel, pair.consumer._tags[work_queue("mail")])  # without its knowledge
+        await calls.call(
+            calls.raw.basic_cancel, consumer_tag=pair.consumer._tags[work_queue("mail")]
+        )  # without its knowledge
         await pair.send("1")
         assert got == []
         await pair.consumer.check()

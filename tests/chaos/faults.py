@@ -244,7 +244,7 @@ def _take(channel: BlockingChannel, queue: str, count: int) -> list[tuple[int, b
     channel.basic_qos(prefetch_count=count)
     end = time.monotonic() + TAKE
     for method, _, body in channel.consume(queue, inactivity_timeout=0.5):
-        if method is not None:
+        if method and method.delivery_tag and body is not None:
             found.append((method.delivery_tag, body))
         if len(found) == count or time.monotonic() > end:
             break

@@ -199,7 +199,7 @@ class AmqpSender:
         connection = pika.BlockingConnection(pika.URLParameters(self._world.broker_url))
         try:
             channel = connection.channel()
-            answers = channel.queue_declare("", exclusive=True).method.queue
+            answers = str(channel.queue_declare("", exclusive=True).method.queue)
             channel.basic_consume(answers, self._answered, auto_ack=True)
             for key, (command, _) in list(self._open.items()):
                 self._open[key] = (
@@ -228,7 +228,7 @@ class AmqpSender:
 
     def _answered(self, _channel: Any, _method: Any, properties: pika.BasicProperties, body: bytes) -> None:
         answer = json.loads(body)
-        command, _ = self._open.get(properties.correlation_id, (None, 0.0))
+        command, _ = self._open.get(str(properties.correlation_id), (None, 0.0))
         if command is None:
             return  # the second answer to a repeated command
         if answer["ok"]:

@@ -14,6 +14,8 @@ from servers.install import debian
 
 OLDEST = (3, 11)
 LOCK = "requirements-dev.txt"
+PREVIOUS = "tests/requirements-previous.txt"
+"""The packages that the previous release needs in other versions. They go into `.venv/previous`, for `tests/previous.py`."""
 
 
 def check_python() -> None:
@@ -30,6 +32,8 @@ def ensure(root: Path) -> None:
     if _up_to_date(folder, wanted):
         return
     _install("Rota's tools", folder, "-r", str(Path(root) / LOCK))
+    apart = ("--upgrade", "--no-deps", "--no-warn-conflicts", "--target", str(folder / "previous"))
+    _install("what the previous release needs", folder, *apart, "-r", str(Path(root) / PREVIOUS))
     _install_rota(folder, root, wanted)
 
 
@@ -130,7 +134,7 @@ def _create(folder: Path) -> None:
 
 
 def _wanted(root: Path) -> str:
-    return _fingerprint([Path(root) / LOCK, Path(root) / "pyproject.toml"], root)
+    return _fingerprint([Path(root) / LOCK, Path(root) / PREVIOUS, Path(root) / "pyproject.toml"], root)
 
 
 def _fingerprint(sources: list[Path], place: Path) -> str:

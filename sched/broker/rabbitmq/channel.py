@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pika.channel import Channel
-    from pika.spec import BasicProperties
+    from rota.sched.broker.messages import Properties
     from rota.sched.broker.rabbitmq.connection import Wire
 
 CALL_TIMEOUT = 30.0
@@ -36,7 +36,7 @@ class Got(NamedTuple):
     """A message that was fetched from a queue, with the exchange and routing key under which it arrived there."""
 
     tag: int
-    properties: BasicProperties
+    properties: Properties
     body: bytes
     exchange: str
     routing_key: str
@@ -45,7 +45,8 @@ class Got(NamedTuple):
 class Calls:
     """A channel. pika does not report failed calls, so all waiting calls fail when the channel closes.
 
-    `lost` is done as soon as the channel has closed.
+    `lost` is done as soon as the channel has closed. Pass the names of exchanges and queues as keywords to `call` or `cast`,
+    which translate them into the namespace. `raw` does not.
     """
 
     raw: Channel
@@ -71,29 +72,31 @@ class Calls:
         if not self.lost.done():
             self.lost.set_result(ChannelGone(int(getattr(error, "reply_code", 0) or 0), describe(error)))
 
-    async def call(self, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
+    async def call(self, method: Callable[..., Any], **options: Any) -> Any:
         """Calls a method of the raw channel. Returns the answer's frame. Raises ChannelGone or Unreachable."""
-        return await self.answer(lambda done: method(*args, callback=done, **options))
+        return await self.answer(lambda done: self.cast(method, callback=done, **options))
 
     def cast(self, method: Callable[..., Any], **options: Any) -> None:
         """Calls a method without waiting for an answer. If the broker rejects it, the next call fails. Raises ChannelGone."""
         if self.lost.done():
             raise self.lost.result()
         try:
-            method(**options)  # without a callback, pika sets `nowait`
+            method(**self.wire.names.outward_options(options))  # without a callback, pika sets `nowait`
         except exceptions.AMQPError as error:
             raise ChannelGone(0, describe(error)) from error
 
     async def get(self, queue: str) -> Got | None:
         """Fetches one message from a queue. None if the queue is empty."""
-        raw = self.raw
+        raw, names = self.raw, self.wire.names
 
         def start(done: Callable[[Any], None]) -> None:
-            def take(_: Channel, method: Any, properties: BasicProperties, body: bytes) -> None:
-                done(Got(method.delivery_tag, properties, body, method.exchange, method.routing_key))
+            def take(_: Channel, method: Any, properties: Any, body: bytes) -> None:
+                done(
+                    Got(method.delivery_tag, properties, body, *names.inward_route(method.exchange, method.routing_key))
+                )
 
             raw.add_callback(guarded(lambda _: done(None)), [spec.Basic.GetEmpty])
-            raw.basic_get(queue, take)
+            self.cast(raw.basic_get, queue=queue, callback=take)
 
         got: Got | None = await self.answer(start)
         return got

@@ -25,7 +25,7 @@ from rota.sched.broker.rabbitmq.link import BrokerLink
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rota.sched.broker.rabbitmq.connection import Receiver, Wire
+    from rota.sched.broker.rabbitmq.connection import Wire
 
     OnMessage = Callable[[Delivery], None]
 
@@ -196,30 +196,25 @@ class Consumer(BrokerLink):
             self._tags[queue] = tag
             await calls.call(calls.raw.basic_qos, prefetch_count=wanted.prefetch)
             receive = self._receiver(calls.wire, queue, wanted.on_message)
-            calls.wire.receivers[calls.raw.channel_number, tag.encode()] = receive
-
-            def by_pika(_: Any, method: Any, properties: Any, body: bytes) -> None:
-                receive(method.delivery_tag, method.redelivered, properties, body)
-
             arguments = {"x-priority": wanted.priority} if wanted.priority else None
-            await calls.call(calls.raw.basic_consume, queue, by_pika, consumer_tag=tag, arguments=arguments)
+            await calls.call(
+                calls.raw.basic_consume, queue=queue, on_message_callback=receive, consumer_tag=tag, arguments=arguments
+            )
 
     async def _stop(self, queue: str) -> None:
         async with self._changing:
             tag, calls = self._tags.pop(queue, None), self._calls
             if tag is not None and calls is not None:
-                # From now on, pika receives the deliveries of this consumer and returns them.
-                calls.wire.receivers.pop((calls.raw.channel_number, tag.encode()), None)
                 with contextlib.suppress(ChannelGone, Unreachable):
-                    await calls.call(calls.raw.basic_cancel, tag)
+                    await calls.call(calls.raw.basic_cancel, consumer_tag=tag)
 
-    def _receiver(self, wire: Wire, queue: str, on_message: OnMessage) -> Receiver:
+    def _receiver(self, wire: Wire, queue: str, on_message: OnMessage) -> Callable[..., None]:
         epoch, delivered = self.epoch, self._window.delivered
 
-        def receive(tag: int, redelivered: bool, properties: Any, body: bytes) -> None:  # noqa: FBT001 - pika's order
+        def receive(_: Any, method: Any, properties: Any, body: bytes) -> None:
             try:
-                delivered(tag)
-                on_message(Delivery(tag, epoch, queue, body, properties, redelivered))
+                delivered(method.delivery_tag)
+                on_message(Delivery(method.delivery_tag, epoch, queue, body, properties, method.redelivered))
             except Exception:
                 log.exception("handling a message from %s failed", queue)
                 self._give_up(wire, f"handling a message from {queue} failed")
@@ -232,9 +227,9 @@ class Consumer(BrokerLink):
         declared = await calls.call(raw.queue_declare, queue="", exclusive=True, auto_delete=True, arguments=_BOUND)
         queue = declared.method.queue
         for key in keys:
-            await calls.call(raw.queue_bind, queue, exchange, key)
+            await calls.call(raw.queue_bind, queue=queue, exchange=exchange, routing_key=key)
 
         def receive(_: Any, method: Any, properties: Any, body: bytes) -> None:
             on_message(Delivery(0, 0, queue, body, properties, method.redelivered))
 
-        await calls.call(raw.basic_consume, queue, guarded(receive), auto_ack=True)
+        await calls.call(raw.basic_consume, queue=queue, on_message_callback=guarded(receive), auto_ack=True)

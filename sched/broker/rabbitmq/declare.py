@@ -70,7 +70,7 @@ class Declarer:
             calls = await self._open()
             calls.lost.add_done_callback(lambda _: settled.set())
             calls.raw.add_on_return_callback(lambda *message: returned.append(message))
-            await calls.call(calls.raw.confirm_delivery, lambda _: settled.set())
+            await calls.call(calls.raw.confirm_delivery, ack_nack_callback=lambda _: settled.set())
             probe = spec.BasicProperties(type=PROBE)
             calls.cast(
                 calls.raw.basic_publish, exchange="", routing_key=queue, body=b"", properties=probe, mandatory=True

@@ -1,7 +1,7 @@
 """Translates the names of exchanges and queues, so that several stores can share a vhost.
 
 All other code uses the names from `topology`. In the namespace `shop`, the broker's name for `rota.q.mail` is `rota.shop.q.mail`.
-The connection translates the names in all AMQP methods that it sends and receives.
+`Calls` and `Publisher` translate the names that they send and receive.
 
 Names that do not begin with `rota.` belong to other applications and stay the same. Routing keys stay the same, too, except on
 the default exchange, where they are names of queues.
@@ -9,12 +9,9 @@ the default exchange, where they are names of queues.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rota.sched.broker.topology import OWN
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _FIELDS = ("exchange", "queue", "source", "destination")
 _ARGUMENTS = ("alternate-exchange", "x-dead-letter-exchange")
@@ -34,19 +31,21 @@ class Namespace:
         """Returns Rota's name of an exchange or queue."""
         return OWN + name.removeprefix(self._prefix) if name.startswith(self._prefix) else name
 
-    def apply(self, rename: Callable[[str], str], method: Any) -> None:
-        """Translates all names in an AMQP method.
+    def outward_route(self, exchange: str, key: str) -> tuple[str, str]:
+        """Returns the broker's exchange and routing key for a message."""
+        return (self.outward(exchange), key) if exchange else ("", self.outward(key))
 
-        `rename` is `outward` for a method to the broker, and `inward` for one from it.
-        """
-        if self._prefix == OWN:
-            return
-        fields = vars(method)
-        if fields.get("exchange") == "" and "routing_key" in fields:
-            method.routing_key = rename(method.routing_key)
-        for field in _FIELDS:
-            if fields.get(field):
-                setattr(method, field, rename(fields[field]))
-        if fields.get("arguments"):
-            known = {key: rename(value) for key, value in method.arguments.items() if key in _ARGUMENTS}
-            method.arguments = {**method.arguments, **known}
+    def inward_route(self, exchange: str, key: str) -> tuple[str, str]:
+        """Returns Rota's exchange and routing key for a message."""
+        return (self.inward(exchange), key) if exchange else ("", self.inward(key))
+
+    def outward_options(self, options: dict[str, Any]) -> dict[str, Any]:
+        """Translates all names in the keyword arguments of a method of pika's channel."""
+        renamed = {field: self.outward(options[field]) for field in _FIELDS if field in options}
+        if options.get("exchange") == "" and "routing_key" in options:
+            renamed["routing_key"] = self.outward(options["routing_key"])
+        if arguments := options.get("arguments"):
+            renamed["arguments"] = arguments | {
+                key: self.outward(arguments[key]) for key in _ARGUMENTS if key in arguments
+            }
+        return options | renamed

@@ -62,7 +62,7 @@ async def leads_somewhere(link: BrokerLink, exchange: str) -> bool:
     returned: list[Any] = []
     calls = await Calls.open(link.wire)
     try:
-        await calls.call(calls.raw.confirm_delivery, lambda _: None)
+        await calls.call(calls.raw.confirm_delivery, ack_nack_callback=lambda _: None)
         calls.raw.add_on_return_callback(lambda *message: returned.append(message))
         await _publish(calls, exchange, "", spec.BasicProperties(type=PROBE, expiration="0"))  # expires at once
     except ChannelGone:
@@ -83,7 +83,7 @@ async def _at_least_once(calls: Calls, prefix: str) -> bool:
         "x-dead-letter-strategy": "at-least-once",
     }
     try:
-        await calls.call(calls.raw.confirm_delivery, lambda _: None)
+        await calls.call(calls.raw.confirm_delivery, ack_nack_callback=lambda _: None)
         await calls.call(calls.raw.queue_declare, queue=queue, durable=True, arguments=arguments)
         for _ in range(6):
             if not await _publish(calls, "", queue, spec.BasicProperties(delivery_mode=2)):
@@ -104,6 +104,13 @@ async def _publish(calls: Calls, exchange: str, key: str, properties: spec.Basic
     def start(done: Callable[[Any], None]) -> None:
         for confirm in (spec.Basic.Ack, spec.Basic.Nack):
             calls.raw.add_callback(guarded(done), [confirm])
-        calls.raw.basic_publish(exchange, key, b"probe", properties, mandatory=True)
+        calls.cast(
+            calls.raw.basic_publish,
+            exchange=exchange,
+            routing_key=key,
+            body=b"probe",
+            properties=properties,
+            mandatory=True,
+        )
 
     return isinstance((await calls.answer(start)).method, spec.Basic.Ack)

@@ -33,6 +33,8 @@ CONFIRM_TIMEOUT = 60.0
 
 It is checked at this interval, so it can take twice as long. A blocked connection has none.
 """
+_AROUND = 20
+"""The bytes of a header frame besides the properties (AMQP 0-9-1, 4.2.3 and 4.2.6.1)."""
 
 
 class Publisher(BrokerLink):
@@ -42,8 +44,7 @@ class Publisher(BrokerLink):
     """
 
     _confirms = Confirms()
-    _out: Wire | None = None
-    _channel = 0
+    _out: Calls | None = None
     _watch: asyncio.TimerHandle | None = None
 
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
@@ -56,13 +57,12 @@ class Publisher(BrokerLink):
         if message.exchange not in EXCHANGES or len(message.body) > MAX_BODY:
             raise UsageError(f"{message!r} would close the channel: not an exchange of Rota, or over {MAX_BODY} bytes")
         out = self._out
-        if out is None or not out.is_open:
+        if out is None or not out.raw.is_open:
             asyncio.get_running_loop().call_soon(give, done, Publish.UNKNOWN)
             return
         try:
-            properties = _properties(message)
-            route = (message.exchange, message.routing_key, message.mandatory)
-            out.publish(self._channel, route, properties, message.body)
+            exchange, key = out.wire.names.outward_route(message.exchange, message.routing_key)
+            out.raw.basic_publish(exchange, key, message.body, _properties(message, out.wire), message.mandatory)
         except (exceptions.AMQPError, ValueError, struct.error, TypeError, AssertionError) as error:
             raise UsageError(f"{message!r} cannot be sent: {error or type(error).__name__}") from error
         self._confirms.add(message, done)
@@ -91,12 +91,15 @@ class Publisher(BrokerLink):
         raw, confirms = calls.raw, Confirms()
 
         def on_return(_: Any, method: Any, properties: Any, __: bytes) -> None:
-            confirms.returned((properties.message_id or "", method.exchange, method.routing_key))
+            confirms.returned(
+                (properties.message_id or "", *wire.names.inward_route(method.exchange, method.routing_key))
+            )
 
         raw.add_on_return_callback(guarded(on_return))
-        await calls.call(raw.confirm_delivery, guarded(self._on_confirm, lambda: wire.abort("a confirm failed")))
+        on_confirm = guarded(self._on_confirm, lambda: wire.abort("a confirm failed"))
+        await calls.call(raw.confirm_delivery, ack_nack_callback=on_confirm)
         calls.lost.add_done_callback(lambda lost: wire.end(str(lost.result())))
-        self._confirms, self._channel, self._out = confirms, raw.channel_number, wire
+        self._confirms, self._out = confirms, calls
         self._watch_confirms(0)
 
     def _detach(self) -> None:
@@ -117,13 +120,14 @@ class Publisher(BrokerLink):
         if self._out is None:
             return
         if self._confirms.settled_through < expected and not self.blocked:
-            self._out.abort(f"a publish was not confirmed within {CONFIRM_TIMEOUT:.0f} s")
+            self._out.wire.abort(f"a publish was not confirmed within {CONFIRM_TIMEOUT:.0f} s")
             return
         published = 0 if self.blocked else self._confirms.published
         self._watch = asyncio.get_running_loop().call_later(CONFIRM_TIMEOUT, self._watch_confirms, published)
 
 
-def _properties(message: Outgoing) -> bytes:
+def _properties(message: Outgoing, wire: Wire) -> spec.BasicProperties:
+    """Raises ValueError if they do not fit into one frame, because the broker would close the connection."""
     headers = message.headers
     properties = spec.BasicProperties(
         content_type=message.content_type,
@@ -136,4 +140,6 @@ def _properties(message: Outgoing) -> bytes:
         app_id=message.app_id,
         user_id=message.user_id,
     )
-    return b"".join(properties.encode())
+    if headers and (size := sum(map(len, properties.encode())) + _AROUND) > wire.params.frame_max:
+        raise ValueError(f"headers and properties take {size} bytes, over {wire.params.frame_max}")
+    return properties
