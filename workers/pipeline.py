@@ -26,7 +26,7 @@ import random
 import time
 from collections import Counter, deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, assert_never
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable
 from rota.sched.base.ids import RunKey
@@ -37,7 +37,7 @@ from rota.sched.member.lifecycle import Backoff, set_within
 from rota.sched.model.attempts import Begins, End
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.run import entry
-from rota.sched.model.states import is_idle
+from rota.sched.model.states import is_idle, of_later_release
 from rota.workers import failure_log
 from rota.workers.attempt import Attempt, Bundle, DeliveredRun, after_lost_commit, judge
 from rota.workers.breaker_reports import BreakerReports
@@ -328,10 +328,10 @@ class Pipeline:
                 self._messages.ack(delivered)
             case "waiting" if not (standing.seconds or standing.locked):
                 self.put(delivered)
-            case "waiting" | "running" | "retrying" | "held":
+            case state:
+                if state not in ("waiting", "running", "retrying", "held"):
+                    of_later_release(state)
                 self._messages.defer(delivered, max(1.0, standing.seconds))
-            case _:
-                assert_never(standing.state)
 
     def _refused(self, attempt: Attempt, end: End, standing: Standing) -> None:
         """Handles a rejected end: the run has another fence by now, it is locked, or a user has requested a cancel."""

@@ -10,7 +10,7 @@ states from these functions (`states_that`).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, assert_never, get_args
+from typing import TYPE_CHECKING, Literal, Never, assert_never, get_args
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -53,15 +53,20 @@ Each is one transaction of the store.
 """
 
 
+def of_later_release(_: Never) -> None:
+    """Lets mypy ask about a new state, as `assert_never` does, where a worker may meet a state of a later release and must go on."""
+
+
 def is_idle(state: State | None) -> bool:
     """Whether a run in this state waits for its message, or for its retry. None stands for a run that has ended."""
     match state:
         case "waiting" | "retrying":
             return True
         case "running" | "held" | None:
-            return False
+            pass
         case _:
-            assert_never(state)
+            of_later_release(state)
+    return False
 
 
 def is_pending(state: State | None) -> bool:

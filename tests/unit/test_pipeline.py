@@ -105,7 +105,8 @@ async def test_the_message_of_a_run_that_ended_or_was_redispatched_is_acknowledg
 
 
 @pytest.mark.parametrize(
-    ("state", "seconds"), [("retrying", 30.0), ("running", 9.0), ("waiting", 60.0), ("retrying", -90.0)]
+    ("state", "seconds"),
+    [("retrying", 30.0), ("running", 9.0), ("waiting", 60.0), ("retrying", -90.0), ("of a later release", 0.0)],
 )
 async def test_the_message_of_a_run_that_can_begin_later_is_deferred(state, seconds):
     bench = Bench()
