@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import check_filled
 from rota.sched.base.errors import UsageError
-from rota.sched.model.selection import RUN_FILTERS
+from rota.sched.model.filters import RUN_FILTERS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

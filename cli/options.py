@@ -10,7 +10,7 @@ import typer
 from rota.sched.base.arguments import MOST, check_filled
 from rota.sched.base.durations import instant, rfc3339, seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
+from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

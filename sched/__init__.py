@@ -2,6 +2,6 @@
 
 import sys
 
-from rota.sched.moved import Finder
+from rota.sched.former_imports import Finder
 
 sys.meta_path.append(Finder)

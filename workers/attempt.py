@@ -1,40 +1,23 @@
-"""Attempts in a worker. `judge` turns the result or exception of a handler into the end of its attempt."""
+"""The runs that a worker has received, and its attempts of them."""
 
 from __future__ import annotations
 
-import asyncio
-import json
-import traceback
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.durations import rough_text
-from rota.sched.base.errors import Superseded, Unreachable
-from rota.sched.base.masks import mask_text
-from rota.sched.base.storable import clean, loads
-from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
-from rota.sched.model.attempts import NO_RESULT, End
-from rota.sched.model.policy import NO_POLICY, Retry
-from rota.sched.model.run import entry
+from rota.sched.base.storable import loads
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.attempts import End
+from rota.sched.model.policy import NO_POLICY
 from rota.sched.model.states import LOSSES_LIMIT
-from rota.workers import results
 
 if TYPE_CHECKING:
-    from types import TracebackType
-
     from rota.sched.base.ids import RunKey
     from rota.sched.broker.messages import Delivery
     from rota.sched.broker.work import Work
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.attempts import Begun, EndKind
     from rota.sched.model.policy import Policy
-
-OUTAGE = Retry(base=1.0, cap=60.0)
-"""The backoff for handlers that fail because the store is away or full. These failures do not count as attempts."""
-FORGIVEN = 20
-"""So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
-_MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
-"""The longest message and the longest traceback of an error that the store keeps, in characters."""
 
 
 @dataclass(eq=False, slots=True)
@@ -126,134 +109,3 @@ class Attempt:
 
     def end(self, kind: EndKind, *values: Any, **fields: Any) -> End:
         return End(self.run.key, self.run.fence, kind, *values, **fields)
-
-
-def judge(attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float = 0.0) -> End:
-    """Returns the end of an attempt whose handler has returned `value` or raised `error`. Pure.
-
-    random: a random number from [0, 1), for the backoff.
-    elapsed: the duration of the attempt, in seconds.
-
-    A handler that returns normally has succeeded, even if a user has requested a cancel.
-    """
-    if attempt.completed:
-        return _after_commit(attempt, value, error)
-    if error is None:
-        return success(attempt, value)
-    if isinstance(error, Superseded):
-        return attempt.end("release")  # the store rejects this too, unless the handler raised Superseded for no reason
-    if isinstance(error, Cancel):
-        return attempt.end("cancelled", _text(error) or "cancelled by its handler")
-    if isinstance(error, Snooze):
-        note = entry(attempt.run.attempt, "Snooze", f"its handler asked to run again {rough_text(error.seconds)} later")
-        return attempt.end("snooze", error=note, seconds=error.seconds)
-    return _forgiven(attempt, error, _failure(attempt, error, random, elapsed), random)
-
-
-def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -> End:
-    """Returns the end of a failed attempt, which does not count if the error is the fault of a service (see `End.hold`)."""
-    limit, pause = attempt.handler.limit, None
-    if limit is not None and isinstance(error, RetryAfter):
-        pause = error.seconds if error.limit else None
-    elif limit is not None and limit.breaker is not None and isinstance(error, limit.breaker.on):
-        pause = 0.0
-    if pause is None or end.kind == "cancelled":
-        return end
-    if attempt.run.failures < FORGIVEN:
-        end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(attempt.run.failures + 1, random))
-    return end._replace(hold=pause)
-
-
-def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:
-    """Returns the end after the handler's own transaction has completed the run. A result set in the transaction stays."""
-    entry = None if error is None else describe(attempt.run.attempt, error, after_commit=True)
-    if attempt.kept:
-        return attempt.end("completed", error=entry)
-    if error is not None and attempt.result is None:
-        why = f"its handler ended with {_name(error)} after its transaction had committed"
-        return attempt.end("completed", results.never_returned(attempt.handler.returns, why), error=entry)
-    end = success(attempt, value)
-    return end._replace(kind="completed", result=end.result or results.no_result(attempt.handler.returns), error=entry)
-
-
-def after_lost_commit(attempt: Attempt, end: End) -> End:
-    """Returns the end that settles the result, if the handler's transaction has completed the run without an answer."""
-    if end.kind == "succeeded":
-        return end._replace(kind="completed", result=end.result or NO_RESULT)
-    why = "its handler did not return, because the answer to its commit was lost"
-    return attempt.end("completed", results.never_returned(attempt.handler.returns, why), NO_RESULT)
-
-
-def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: float) -> End:
-    run, entry = attempt.run, describe(attempt.run.attempt, error)
-    if attempt.cancelled:
-        by_us = isinstance(error, asyncio.CancelledError)
-        return attempt.end("cancelled", "cancelled while it ran", error=None if by_us else entry)
-    if isinstance(error, Unreachable):
-        return attempt.end("snooze", error=entry, seconds=OUTAGE.delay(run.failures + 1, random))
-    policy = attempt.policy.retrying(attempt.handler.retry)
-    seconds = error.seconds if isinstance(error, RetryAfter) else policy.delay(run.attempt, random)
-    summary = f"{_name(error)}: {_text(error)}"
-    if isinstance(error, NoRetry):
-        final = _text(error) or "its handler raised NoRetry"
-    elif not (policy.wants(error) or isinstance(error, RetryAfter)):
-        final = f"its handler does not retry {summary}"
-    elif run.attempt >= policy.attempts:
-        failed = f"{run.attempt} attempts failed, the last" if run.attempt > 1 else "its only attempt failed"
-        final = f"{failed} with {summary}"
-    elif policy.over(run.schedule_lag + run.queue_lag + elapsed + seconds):
-        window = f"another attempt would start more than {policy.retry_for:g} s after the run was due"
-        final = f"{window}; the last of {run.attempt} failed with {summary}"
-    else:
-        return attempt.end("retry", summary, error=entry, seconds=seconds)
-    return attempt.end("dead", final, error=entry)
-
-
-def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
-    """Returns the end of a successful attempt, with the result that the handler set or returned.
-
-    If the result cannot be stored, `reason` says why. Without `value`, the handler is still running, and a result can follow.
-    """
-    text, reason = results.stored(attempt.handler.returns, value if attempt.result is None else attempt.result[0])
-    return attempt.end("succeeded", reason, result=text)
-
-
-def describe(attempt: int, error: BaseException, *, trace: str | None = None, after_commit: bool = False) -> str:
-    """Returns an error as JSON text for the store, with limited length and without recognizable secrets.
-
-    trace: the traceback, if the error itself was never raised.
-    after_commit: the error came after the handler's transaction had completed the run.
-    """
-    lines = (trace or "".join(traceback.format_exception(type(error), error, _own_frames(error))))[
-        -4 * _TRACEBACK_LIMIT :
-    ]
-    entry = {
-        "attempt": attempt,
-        "type": _name(error),
-        "message": _text(error),
-        "traceback": clean(mask_text(lines))[-_TRACEBACK_LIMIT:],
-    }
-    if after_commit:
-        entry["after_commit"] = True
-    return json.dumps(entry, ensure_ascii=False)
-
-
-def _own_frames(error: BaseException) -> TracebackType | None:
-    """The traceback of an error from the handler's first frame on, without those of Rota above it."""
-    trace = error.__traceback__
-    while trace is not None and trace.tb_frame.f_globals.get("__name__", "").startswith("rota."):
-        trace = trace.tb_next
-    return trace or error.__traceback__
-
-
-def _name(error: BaseException) -> str:
-    return type(error).__name__[:200]
-
-
-def _text(error: BaseException) -> str:
-    """Returns the text of an error, with limited length. Works even if the error's `__str__` raises."""
-    try:
-        text = str(error)
-    except Exception as raised:  # noqa: BLE001 - a user's __str__
-        return f"(its text raised {_name(raised)})"
-    return clean(mask_text(text[: 4 * _MESSAGE_LIMIT]))[:_MESSAGE_LIMIT]

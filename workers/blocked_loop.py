@@ -17,8 +17,8 @@ from rota.sched.base.errors import RotaError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Heartbeat, stack
 from rota.sched.model.run import entry
-from rota.workers.attempt import describe
 from rota.workers.event_loop import variables_in
+from rota.workers.judge_attempt import describe
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -32,12 +32,13 @@ from rota.sched.member.heartbeat import Trust
 from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
 from rota.workers import event_loop
-from rota.workers.attempt import Attempt, judge
+from rota.workers.attempt import Attempt
 from rota.workers.call_handler import Origin
 from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
 from rota.workers.failure_log import release
 from rota.workers.forks import separate_forks
+from rota.workers.judge_attempt import judge
 from rota.workers.worker_processes import begin_as_child
 
 if TYPE_CHECKING:

@@ -39,8 +39,9 @@ from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.run import entry
 from rota.sched.model.states import is_idle, of_later_release
 from rota.workers import failure_log
-from rota.workers.attempt import Attempt, Bundle, DeliveredRun, after_lost_commit, judge
+from rota.workers.attempt import Attempt, Bundle, DeliveredRun
 from rota.workers.breaker_reports import BreakerReports
+from rota.workers.judge_attempt import after_lost_commit, judge
 from rota.workers.message_upkeep import MessageUpkeep
 from rota.workers.messages import FairQueue, Messages
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.store.transaction import run_awaited, run_now
-from rota.workers.attempt import success
 from rota.workers.forks import end_fork
+from rota.workers.judge_attempt import success
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.store.common.seal import CHANGED, forbidden
+from rota.sched.store.common.forbid_commit import CHANGED, forbidden
 from rota.workers.orm_sessions import Sessions
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from rota.cli.render import output, rows
 from rota.cli.render.status import Rates, picture
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
-from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
+from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.cli.options import moment
 from rota.sched.base.errors import UsageError
-from rota.sched.model.selection import RUN_FILTERS, split_pairs
+from rota.sched.model.filters import RUN_FILTERS, split_pairs
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -15,8 +15,8 @@ from rota.cli.web.formats import duration, plain
 from rota.sched.base.durations import count_text, seconds
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.client.explain import explain
+from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.run import seconds_between
-from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.status import DEGRADED
 from rota.sched.store.views import JOB_STATES, RECENT, JobView

@@ -28,7 +28,7 @@ from rota.cli.web.metrics import exposition
 from rota.cli.web.run_actions import Works
 from rota.cli.web.screens import SCREENS, ask
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
-from rota.sched.model.selection import RUN_FILTERS
+from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.store import open_store
 from starlette.applications import Starlette
 from starlette.middleware import Middleware

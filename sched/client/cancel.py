@@ -16,8 +16,8 @@ from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.lists import check_state, only_of_dead
 from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancelled
+from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
-from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.states import STATES
 from rota.sched.store.views import JOB_STATES, Filter
 

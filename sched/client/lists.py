@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, quoted
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import id_range
-from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
+from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.views import JOB_STATES, Filter
 

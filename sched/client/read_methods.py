@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from rota.sched.client.lists import Listing
     from rota.sched.client.plans import Plan
     from rota.sched.handlers.handler import Handler
+    from rota.sched.model.filters import JobKeywords, RunKeywords
     from rota.sched.model.job import JobRef
     from rota.sched.model.policy import Duration
-    from rota.sched.model.selection import JobKeywords, RunKeywords
     from rota.sched.model.states import Outcome, State
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import CauseRow, DayRow, JobRow, JobState, JobView, RunRow

@@ -15,7 +15,7 @@ from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey, split_run
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
-from rota.sched.model.selection import RUN_FILTERS, RunKeywords, checked
+from rota.sched.model.filters import RUN_FILTERS, RunKeywords, checked
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:

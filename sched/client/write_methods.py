@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from rota.sched.handlers.app import App
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
+    from rota.sched.model.filters import RunKeywords
     from rota.sched.model.job import Call, JobRef
     from rota.sched.model.request import Options, Parts, Submittable
-    from rota.sched.model.selection import RunKeywords
     from rota.sched.model.states import State
     from rota.sched.store.views import JobState
     from rota.sched.timing.schedule import When

@@ -45,10 +45,11 @@ from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
 from rota.workers import event_loop, failure_log
-from rota.workers.attempt import Attempt, DeliveredRun, judge
+from rota.workers.attempt import Attempt, DeliveredRun
 from rota.workers.call_handler import Origin
 from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
+from rota.workers.judge_attempt import judge
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterator, Sequence

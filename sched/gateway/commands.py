@@ -33,10 +33,10 @@ from rota.sched.model.edits import (
     Triggered,
     Update,
 )
+from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.request import Options, Submission, new_job
-from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.timing.schedule import when_from_json
 
 if TYPE_CHECKING:

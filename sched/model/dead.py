@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
-from rota.sched.model.selection import Selection, by_position, escaped, one_line
+from rota.sched.model.filters import Selection, by_position, escaped, one_line
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDict, get_args
 
 from rota.sched.model.dead import cause_of
-from rota.sched.model.selection import Selection, by_position
+from rota.sched.model.filters import Selection, by_position
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

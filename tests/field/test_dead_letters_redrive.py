@@ -113,7 +113,7 @@ def test_dlq_10_dead_runs_outlive_their_messages_and_all_history(field, manageme
     """Neither the queue of dead letters nor the table of dead runs has a limit of age or length.
 
     It fails with an `x-message-ttl` for DEAD in `shared_topology` (sched/broker/topology.py), or with a `delete from rota.dead`
-    in `drop_history` (sched/store/postgres/upkeep/retention.py).
+    in `drop_history` (sched/store/postgres/upkeep/drop_old_history.py).
     """
     field.env |= {"ROTA_HISTORY_KEEP": "1d"}
     field.start("scheduler")

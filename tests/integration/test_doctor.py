@@ -16,7 +16,7 @@ from rota.sched.broker.rabbitmq import policies
 from rota.sched.broker.topology import delay_route
 from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
-from rota.sched.store.postgres.history_days import make_history
+from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.reading.doctor import id_check
 
 from tests.conftest import BOUND, NEXT

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 import pytest
 from rota.cli.main import app
 from rota.sched.model.attempts import End
-from rota.sched.store.postgres.upkeep.retention import _note
+from rota.sched.store.postgres.upkeep.drop_old_history import _note
 from typer.testing import CliRunner
 
 from tests.integration.conftest import ROTA

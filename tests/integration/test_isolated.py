@@ -19,8 +19,9 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
 from rota.workers import isolated
-from rota.workers.attempt import Attempt, DeliveredRun, judge
+from rota.workers.attempt import Attempt, DeliveredRun
 from rota.workers.isolated import CannotStart, Isolated, ProcessDied
+from rota.workers.judge_attempt import judge
 
 from tests.conftest import BOUND
 from tests.integration.conftest import DEMO, Fleet, alive

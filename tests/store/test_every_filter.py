@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 import pytest
 from rota import Call, Client
 from rota.sched.model.attempts import End
+from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS
 from rota.sched.timing.schedule import after
 
 from tests.store.stores import on_every_store

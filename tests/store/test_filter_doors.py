@@ -29,8 +29,8 @@ from rota.sched.gateway import commands as amqp
 from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
 from rota.sched.model.attempts import End
+from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.selection import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.timing.schedule import Once
 
 from tests.store.stores import on, on_every_store

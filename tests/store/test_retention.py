@@ -12,8 +12,8 @@ from rota.sched.model.attempts import End
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.store import open_store
 from rota.sched.store.conformance import House
-from rota.sched.store.postgres.history_days import make_history
-from rota.sched.store.postgres.upkeep import retention
+from rota.sched.store.postgres.create_history_days import make_history
+from rota.sched.store.postgres.upkeep import drop_old_history
 
 from tests.clock import clock_of
 from tests.field.conftest import make_role  # noqa: F401 - a fixture
@@ -64,7 +64,7 @@ def test_an_old_day_is_dropped_and_newer_days_stay(house):
 
 
 def test_an_old_day_is_kept_while_someone_reads_history(house, reader):
-    """Without READER (sched/store/postgres/upkeep/retention.py) each round requests a lock, and ending runs wait behind it for 0.1 s."""
+    """Without READER (sched/store/postgres/upkeep/drop_old_history.py) each round requests a lock, and ending runs wait behind it for 0.1 s."""
     *_, begun = house.started()
     old_day(house)
     reader.execute(READ)
@@ -79,7 +79,7 @@ def test_an_old_day_is_kept_while_someone_reads_history(house, reader):
 
 
 def test_a_drop_waits_only_briefly_for_a_new_reader(house, reader, monkeypatch):
-    monkeypatch.setattr(retention, "READER", "select null where %s = ''")
+    monkeypatch.setattr(drop_old_history, "READER", "select null where %s = ''")
     old_day(house)
     reader.execute(READ)
     again(house)
@@ -128,7 +128,7 @@ def test_missing_days_can_be_created_concurrently(house):
 
 
 def test_expired_keys_are_deleted_in_batches(house, monkeypatch):
-    monkeypatch.setattr(retention, "KEYS_AT_ONCE", 2)
+    monkeypatch.setattr(drop_old_history, "KEYS_AT_ONCE", 2)
     house.submit(*(house.job(key=f"k{n}") for n in range(5)))
     house.bed.pass_time(KEY_SECONDS)
     house.submit(house.job(key="kept"))
@@ -160,9 +160,9 @@ def test_a_day_is_kept_until_its_last_run_is_old_enough(clock):
         keep = 36 * 3600.0
         # May 5th ends at midnight and is dropped 36 hours later.
         clock.set(datetime(2031, 5, 7, 11, 59, 59, tzinfo=UTC))
-        assert "20310505" not in house.run(retention.old_days(keep))
+        assert "20310505" not in house.run(drop_old_history.old_days(keep))
         clock.set(datetime(2031, 5, 7, 12, 0, 0, tzinfo=UTC))
-        old = house.run(retention.old_days(keep))
+        old = house.run(drop_old_history.old_days(keep))
         assert old[-1] == "20310505"
         assert old == sorted(old)
 

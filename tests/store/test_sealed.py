@@ -15,10 +15,11 @@ from rota import App, after
 from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
-from rota.sched.store.postgres.connections.ending_commands import ending
-from rota.workers.attempt import Attempt, DeliveredRun, judge
+from rota.sched.store.postgres.connections.find_commit import ending
+from rota.workers.attempt import Attempt, DeliveredRun
 from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
+from rota.workers.judge_attempt import judge
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker

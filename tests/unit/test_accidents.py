@@ -42,10 +42,10 @@ from rota.sched.handlers.app import ScheduleOptions
 from rota.sched.handlers.handler import HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
+from rota.sched.model.filters import JobKeywords, RunKeywords
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import OWN
 from rota.sched.model.request import Options
-from rota.sched.model.selection import JobKeywords, RunKeywords
 from rota.sched.timing.schedule import Schedule
 from rota.testing import Sandbox
 from typer.testing import CliRunner

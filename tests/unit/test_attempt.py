@@ -14,7 +14,8 @@ from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
 from rota.sched.model.request import JSON_LIMIT
-from rota.workers.attempt import Attempt, DeliveredRun, describe, judge
+from rota.workers.attempt import Attempt, DeliveredRun
+from rota.workers.judge_attempt import describe, judge
 
 TICK = "2026-01-01T00:00:00.000000Z"
 app = App("tests")

@@ -10,7 +10,7 @@ import pytest
 from rota import App, Breaker, Each, Limit, Retry, RetryAfter, UsageError
 from rota.sched.model.admission import HeldGroup, Slot, plan
 from rota.sched.model.limits import SetLimit, StoredLimit, per_second, rate_text, rules_text
-from rota.workers.attempt import FORGIVEN, judge
+from rota.workers.judge_attempt import FORGIVEN, judge
 
 from tests.unit.conftest import a_delivered_attempt
 

@@ -4,8 +4,8 @@ from dataclasses import replace
 from importlib import import_module
 
 import pytest
+from rota.sched.former_imports import MOVED
 from rota.sched.model.dead import DeadFilter
-from rota.sched.moved import MOVED
 from rota.sched.store.views import Filter
 
 

@@ -16,7 +16,7 @@ from rota import App, AsyncClient, CauseRow, DayRow, JobRow, NoRetry, NotFound, 
 from rota.cli import actions, common
 from rota.cli.main import app as commands
 from rota.sched.client import cancel, lists
-from rota.sched.model.selection import JOB_FILTERS, RUN_FILTERS, JobKeywords, RunKeywords
+from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, JobKeywords, RunKeywords
 from rota.sched.store.sql import reading
 from rota.sched.store.views import COLUMNS, Filter
 from rota.testing import Sandbox

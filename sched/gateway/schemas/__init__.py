@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, get_args
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault
 from rota.sched.broker.topology import COMMANDS
-from rota.sched.model.selection import RUN_FILTERS
+from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.timing import policies
 
 if TYPE_CHECKING:

@@ -122,7 +122,7 @@ create index run_slots on rota.run (limits) where limits is not null and ready_a
 create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
 create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
 
--- Append-only, with one partition for each day. history_days.py creates the days, and upkeep/retention.py drops them.
+-- Append-only, with one partition for each day. create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
 create table rota.history (
   job_id uuid not null,
   scheduled_for timestamptz not null,

@@ -12,11 +12,11 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
 from rota.sched.store.base import BaseStore
+from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.link import AsyncLink, Link, connect_options, drive, drive_async
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
-from rota.sched.store.postgres.connections.seal import seal
 from rota.sched.store.postgres.connections.session import BACKEND, pooled
-from rota.sched.store.postgres.history_days import make_history
+from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.jobs.access import Access
 from rota.sched.store.postgres.jobs.admission import Admission
 from rota.sched.store.postgres.jobs.begin_and_end import BeginAndEnd
@@ -111,7 +111,7 @@ class PostgresStore(
         return engine
 
     def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
-        """Keeps a handler from ending the transaction on `connection` (see `seal.py`)."""
+        """Keeps a handler from ending the transaction on `connection` (see `forbid_commit.py`)."""
         return seal(connection, self._headroom)
 
     @staticmethod

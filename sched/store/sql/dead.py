@@ -12,10 +12,10 @@ from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import covered
 from rota.sched.model.dead import cause_of, mentions
+from rota.sched.model.filters import RUN_FILTERS, escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.run import Run, shifted
-from rota.sched.model.selection import RUN_FILTERS, escaped, has_args
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
-    from rota.sched.model.selection import Selection
+    from rota.sched.model.filters import Selection
 
 _RESPELLED = re.compile(r"[\[{]|-?\d+\.\d+$")
 """Matches the text of a list, an object or a float. The stored JSON may spell such a value in another way."""

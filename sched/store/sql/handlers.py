@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
 from rota.sched.model.run import shifted
 from rota.sched.store.common.limits import announce_limits
-from rota.sched.store.sql import gaps
+from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -37,8 +37,8 @@ class Handlers(Base):
     def add_queues(self, names: Collection[str]) -> Steps[bool]:
         """Creates queues that do not exist yet. Returns True."""
         new = [{"name": name, "paused": False, "cap": CAP} for name in (yield from self.missing_queues(names))]
-        if new and self.dialect in gaps.DIALECTS:  # the snapshot of a caller's transaction may lack a queue
-            yield from gaps.insert_missing(t.queue, new)
+        if new and self.dialect in gap_locks.DIALECTS:  # the snapshot of a caller's transaction may lack a queue
+            yield from gap_locks.insert_missing(t.queue, new)
         elif new:
             yield Query(sa.insert(t.queue), new)
         return True

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from rota.sched.model.access import Right, Sender
     from rota.sched.model.admission import Turns
     from rota.sched.model.edits import Cancel, Cancelled
+    from rota.sched.model.filters import Selection
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.model.run import Run
-    from rota.sched.model.selection import Selection
     from rota.sched.store.transaction import Steps, Transaction
 
 

@@ -25,6 +25,7 @@ from rota.sched.store.sql.dead import DeadRuns
 from rota.sched.store.sql.events import EventOutbox
 from rota.sched.store.sql.find_job import FindJob
 from rota.sched.store.sql.fire_schedules import FireSchedules
+from rota.sched.store.sql.forbid_commit import seal
 from rota.sched.store.sql.handlers import Handlers
 from rota.sched.store.sql.housekeeping import Housekeeping
 from rota.sched.store.sql.limits import Limits
@@ -33,7 +34,6 @@ from rota.sched.store.sql.members import Members
 from rota.sched.store.sql.migrate import creation_sql, upgrade
 from rota.sched.store.sql.overdue import Overdue
 from rota.sched.store.sql.reading import Reading
-from rota.sched.store.sql.seal import seal
 from rota.sched.store.sql.submit import Submits
 from rota.sched.store.sql.sweep import Sweep
 from rota.sched.store.sql.waits import limit_connecting
@@ -242,7 +242,7 @@ class SqlStore(
 
     @staticmethod
     def seal(connection: sa.Connection) -> AbstractContextManager[None]:
-        """Keeps a handler from ending the transaction on `connection` (see `seal.py`)."""
+        """Keeps a handler from ending the transaction on `connection` (see `forbid_commit.py`)."""
         return seal(connection)
 
     @staticmethod

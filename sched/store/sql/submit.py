@@ -11,9 +11,9 @@ from rota.sched.model.access import Sender
 from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.run import shifted
-from rota.sched.store.apart import apart
 from rota.sched.store.common.on_conflict import take_key
-from rota.sched.store.sql import gaps
+from rota.sched.store.outside_transaction import apart
+from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import Delete, locking, portions
@@ -35,9 +35,9 @@ class Submits(Base):
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Steps[list[JobRef | Refused]]:
         """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored."""
-        borrowed = not own_transaction and self.dialect in gaps.DIALECTS
+        borrowed = not own_transaction and self.dialect in gap_locks.DIALECTS
         if borrowed:
-            yield from gaps.reserve_keys({key for job in jobs if (key := _key(job))})
+            yield from gap_locks.reserve_keys({key for job in jobs if (key := _key(job))})
         if all(job.on_conflict == "refuse" for job in jobs):
             return (yield from self._submit(jobs, repeated=repeated, borrowed=borrowed))
         answers: list[JobRef | Refused] = []
@@ -48,7 +48,7 @@ class Submits(Base):
     def _take_key(self, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
         """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
         while True:
-            taken = yield from take_key(gaps.LatestKeys(self) if borrowed else self, job, repeated=repeated)
+            taken = yield from take_key(gap_locks.LatestKeys(self) if borrowed else self, job, repeated=repeated)
             if taken is not None:
                 return taken
             (answer,) = yield from self._submit([job], repeated=repeated, borrowed=borrowed)
@@ -56,7 +56,7 @@ class Submits(Base):
                 return answer
 
     def _submit(self, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
-        """`borrowed`: the transaction is the caller's, in MariaDB or MySQL (see `gaps.py`)."""
+        """`borrowed`: the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
         now = yield from self.now()
         described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
         sent = [n for n, job in enumerate(jobs) if job.submitter is not None]

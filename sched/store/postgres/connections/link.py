@@ -25,7 +25,7 @@ from psycopg import errors
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.postgres.connections.session import BACKEND, Session
-from rota.sched.store.postgres.history_days import make_days
+from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Work, run_awaited, run_now
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from psycopg import errors
 from psycopg.pq import TransactionStatus
-from rota.sched.store.common.seal import causes
+from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.postgres.connections.link import translate
 from sqlalchemy.ext.asyncio import AsyncConnection
 

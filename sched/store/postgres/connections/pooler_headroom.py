@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Unreachable
-from rota.sched.store.common.seal import is_async, with_driver
+from rota.sched.store.common.forbid_commit import is_async, with_driver
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:

@@ -11,6 +11,7 @@ from rota.sched.model.attempts import NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
 from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
+from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
     DEAD,
     DEATH,
@@ -31,7 +32,6 @@ from rota.sched.store.postgres.fragments import (
     tick,
     with_error,
 )
-from rota.sched.store.postgres.history_days import TODAY_TABLE
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:

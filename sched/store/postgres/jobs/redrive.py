@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
+from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.job import INHERITED
-from rota.sched.model.selection import RUN_FILTERS
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
+from rota.sched.store.postgres.filters import conditions, mentions, parameters
 from rota.sched.store.postgres.fragments import CAUSE, JOB_TO_RUN, PAST, WAKE_CHANNEL, columns, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.shared import Shared
-from rota.sched.store.postgres.selection import conditions, mentions, parameters
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:

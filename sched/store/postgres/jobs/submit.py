@@ -16,8 +16,8 @@ from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, NewJob, repetition
 from rota.sched.model.planning import first_due
-from rota.sched.store.apart import apart
 from rota.sched.store.common.on_conflict import take_key
+from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.fragments import (
     ASLEEP_UNTIL,
     CANCEL_NOTE,

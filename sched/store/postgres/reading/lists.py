@@ -13,13 +13,13 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
+from rota.sched.store.postgres.create_history_days import DAY, TABLES
+from rota.sched.store.postgres.filters import ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import ALIVE, HELD, array, quoted, tick
-from rota.sched.store.postgres.history_days import DAY, TABLES
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
-from rota.sched.store.postgres.selection import ERRORS, conditions, parameters
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
+from rota.sched.store.postgres.upkeep.drop_old_history import drop_history
 from rota.sched.store.postgres.upkeep.events import drop_excess
 from rota.sched.store.postgres.upkeep.overdue import check_expected
-from rota.sched.store.postgres.upkeep.retention import drop_history
 from rota.sched.store.postgres.upkeep.unused_queues import drop_queues
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.zones import zone_source

@@ -9,7 +9,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.store.common.seal import CHANGED, causes, forbidden, with_driver
+from rota.sched.store.common.forbid_commit import CHANGED, causes, forbidden, with_driver
 from sqlalchemy import exc
 
 if TYPE_CHECKING:

@@ -17,8 +17,8 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import Refused
 from rota.sched.handlers.context import CURRENT
-from rota.sched.store.common.seal import forbidden, is_async, with_driver
-from rota.sched.store.postgres.connections.ending_commands import changes_session, ending
+from rota.sched.store.common.forbid_commit import forbidden, is_async, with_driver
+from rota.sched.store.postgres.connections.find_commit import changes_session, ending
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """The one filter: the fields that select jobs and runs. Pure.
 
 The keyword arguments of clients, the options of commands and the fields of the console derive from `Selection`. A new filter needs
-a field here with its keyword, and a condition in each store (`postgres/selection.py`, and `chosen` in `sql/dead.py`).
+a field here with its keyword, and a condition in each store (`postgres/filters.py`, and `chosen` in `sql/dead.py`).
 """
 
 from __future__ import annotations

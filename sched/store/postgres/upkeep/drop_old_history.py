@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from psycopg import errors
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
+from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
-from rota.sched.store.postgres.history_days import AHEAD, DAY, TABLES, make_days, older_than
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:

@@ -1,11 +1,11 @@
-"""The conditions of the one filter (`sched/model/selection.py`), for lists, redrives and discards."""
+"""The conditions of the one filter (`sched/model/filters.py`), for lists, redrives and discards."""
 
 from __future__ import annotations
 
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.model.selection import Selection, escaped
+from rota.sched.model.filters import Selection, escaped
 from rota.sched.store.postgres.fragments import CAUSE, OF_HANDLER
 
 if TYPE_CHECKING:
