@@ -6,7 +6,6 @@ transaction of its own, which keeps no other job locked. After an interruption, 
 
 from __future__ import annotations
 
-import json
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -135,9 +134,7 @@ def _with_error(rows: list[Row], text: str | None) -> list[Row]:
     """The rows with this text in their errors. A store may apply the filter `error` only to runs that have ended."""
     if text is None:
         return rows
-    return [
-        row for row in rows if row["errors"] and mentions(text, None, json.dumps(row["errors"], ensure_ascii=False))
-    ]
+    return [row for row in rows if mentions(text, None, row["errors"])]
 
 
 def _total(parts: Sequence[Cancelled]) -> Cancelled:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
-from rota.sched.model.filters import Selection, by_position, escaped, one_line
+from rota.sched.model.filters import Selection, by_position, one_line
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -44,10 +44,11 @@ def _cause(reason: str) -> str:
     return one_line(_WORD.sub("#", reason)) or "#"
 
 
-def mentions(text: str, reason: str | None, errors: str | None) -> bool:
-    """Whether a run's reason or its errors (JSON text) contain a text. Case does not matter."""
-    searched = f"{reason or ''} {errors or ''}".lower()
-    return text.lower() in searched or escaped(text).lower() in searched
+def mentions(text: str, reason: str | None, errors: object) -> bool:
+    """Whether a run's reason or a text in one of its errors contains a text. Case does not matter."""
+    entries = [each for each in errors if isinstance(each, dict)] if isinstance(errors, list) else []
+    values = (value for entry in entries for value in entry.values())
+    return any(isinstance(each, str) and text.lower() in each.lower() for each in (reason, *values))
 
 
 @by_position("keys queue handler tenant error cause since until max_redrives limit sender portion after ready_from")

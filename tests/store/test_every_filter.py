@@ -52,3 +52,19 @@ def test_an_odd_argument_matches_the_same_text_in_every_store(client):
         job = client.submit(Call("send", {"v": value}, "mail"))
         for wanted in filters:
             assert [row["id"] for row in client.jobs(arg={"v": wanted})] == [job.id], wanted
+
+
+@on_every_store
+@pytest.mark.parametrize("kind", ["dead", "retry"])
+def test_the_filter_error_searches_the_texts_of_errors_and_not_the_names_of_their_fields(place, kind):
+    house, error = place.house, '{"attempt": 1, "type": "Refused", "message": "no \\"coins\\"", "traceback": "line 7"}'
+    *_, begun = house.started()
+    house.run(house.store.settle([End(begun.key, begun.fence, kind, "broken", error=error, seconds=60.0)]))
+    with Client.open(place.url) as client:
+        for found, texts in enumerate([("attempt", "type", "message", "traceback"), ("refused", '"coins"', "line 7")]):
+            for text in texts:
+                if kind == "dead":
+                    rows, ended = client.dead(error=text), len(client.discard(error=text, dry_run=True))
+                else:
+                    rows, ended = client.runs(error=text), client.cancel(error=text, dry_run=True).runs
+                assert len(list(rows)) == ended == found, text

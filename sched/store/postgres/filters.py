@@ -11,7 +11,9 @@ from rota.sched.store.postgres.fragments import CAUSE, OF_HANDLER
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-ERRORS = "concat(reason, ' ', errors::text)"
+ERROR_TEXTS = """jsonb_path_query_array(errors, '$[*].* ? (@.type() == "string")')::text"""
+"""The texts in a run's errors, as JSON. The names of their fields stay out, or `--error message` would find every run."""
+ERRORS = f"concat(reason, ' ', {ERROR_TEXTS})"
 
 
 def mentions(errors: str = ERRORS) -> str:

@@ -130,7 +130,7 @@ def passes(row: Any, which: Selection) -> bool:
         which.queue in {None, row.queue}
         and which.tenant in {None, row.tenant}
         and (which.handler is None or split_handler(which.handler)[1] == row.handler)
-        and (which.error is None or mentions(which.error, row.reason, row.errors))
+        and (which.error is None or mentions(which.error, row.reason, json.loads(row.errors or "[]")))
         and (which.cause is None or which.cause == cause_of(str(row.reason)))
         and (not which.args or has_args(storable.loads(row.args), which.args))
     )

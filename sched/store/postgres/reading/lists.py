@@ -14,7 +14,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.create_history_days import DAY, TABLES
-from rota.sched.store.postgres.filters import ERRORS, conditions, parameters
+from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import ALIVE, HELD, array, quoted, tick
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
@@ -72,7 +72,7 @@ LISTS = {
     "job": _JOBS,
     "schedule": _JOBS._replace(table="(select * from rota.job where schedule is not null) job"),
     "run": _List(
-        "rota.run", at="claimed_at", order="claimed_at desc, scheduled_for desc", state="state", errors="errors::text"
+        "rota.run", at="claimed_at", order="claimed_at desc, scheduled_for desc", state="state", errors=ERROR_TEXTS
     ),
     "dead": _List("rota.dead", at="died_at", order="died_at desc"),
     "history": _List(
