@@ -116,12 +116,12 @@ class WriteMethods(Base):
             running: also stop runs that are running. Async handlers are cancelled, and sync handlers see `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
-            state: only jobs or only live runs in this state.
+            state: select only jobs or only live runs in this state. A selected schedule still ends with its waiting runs.
             limit: the most jobs and single runs to cancel.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the
                 call stops.
-            which: the filters of `runs`, except `cause`. `error` selects only runs.
+            which: further keywords are the filters of `runs`, except `cause`. `error` selects only runs.
 
         Raises:
             UsageError: the call selects nothing, has both a target and filters, or a filter is empty.

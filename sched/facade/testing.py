@@ -41,6 +41,7 @@ from rota.sched.client.client import Client
 from rota.sched.handlers.app import App
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
+from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.values import NewMember
@@ -136,6 +137,8 @@ class Sandbox:
         self._loop = asyncio.Runner()
         self._scheduler = self._join("scheduler")
         self._worker = self._join("worker")
+        rows = [HandlerRow(h.name, app.name, h.queue, h.schema) for h in app.handlers.values()]  # without their limits
+        self._do(self._store.announce(rows, sorted({row.queue for row in rows})))
         self._faults: list[Fault] = []
         self._hooks = AsyncExitStack()
         self._in_hooks = copy_context()

@@ -152,11 +152,12 @@ def test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked(new_u
 
 
 @pytest.mark.parametrize("own", [[], [Right("ops", "redrive")]])
-def test_only_a_store_without_rights_gets_the_default_one(new_url, own):
+def test_only_a_store_without_rights_gets_the_default_one(new_url, own, caplog):
     with opened(new_url(), Released) as house:
         house.run(house.store.access(allow=own))
         SqlStore.migrate(house.store)
         assert house.run(house.store.access()) == (own or [DEFAULT])
+        assert ("every AMQP sender may now submit" in caplog.text) == (not own)
 
 
 def test_a_store_of_the_first_version_gets_its_missing_table(new_url):

@@ -143,3 +143,11 @@ async def test_a_sandbox_closes_inside_an_async_test():
     with Sandbox(app) as sandbox:
         sandbox.client.submit(send.call(number=7))
         assert len(sandbox.run_due()) == 1
+
+
+def test_filters_know_the_handlers_of_the_app(sandbox):
+    assert sandbox.client.cancel(handler="chain").nothing
+    job = sandbox.client.submit(send.call(number=1), after("30d"))
+    sandbox.advance("20d")
+    assert [row["id"] for row in sandbox.client.jobs(handler="billing.send")] == [job.id]
+    assert sandbox.client.cancel(handler="billing.send").job

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+
 import sqlalchemy as sa
 from alembic import op
 
@@ -16,3 +18,6 @@ def upgrade() -> None:
     connection = op.get_bind()
     if connection.execute(sa.select(_ACCESS.c.id)).first() is None:
         connection.execute(sa.insert(_ACCESS).values(_RIGHT))
+        logging.getLogger("rota.migrate").warning(
+            "every AMQP sender may now submit jobs without a tenant: `rota access list` shows this right, and you can revoke it"
+        )
