@@ -86,8 +86,13 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
 
 
 def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
-    with _NoForkLeaves():
+    pid = os.getpid()
+    try:
         value = attempt.handler.invoke(ctx, arguments)
+    except BaseException as error:
+        _keep_forks_in(pid, error)
+        raise
+    _keep_forks_in(pid)
     if type(value) not in lazy_results.PLAIN:
         if lazy_results.awaitable(value):
             value = _WAIT.get()(attempt, _continue_in_loop(ctx, attempt, value))
@@ -96,8 +101,13 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
 
 
 async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
-    with _NoForkLeaves():
+    pid = os.getpid()
+    try:
         value = await lazy_results.awaited(attempt.handler.invoke(ctx, arguments))
+    except BaseException as error:
+        _keep_forks_in(pid, error)
+        raise
+    _keep_forks_in(pid)
     if type(value) not in lazy_results.PLAIN:
         lazy_results.refuse(attempt.handler.name, value)
     return value
@@ -106,19 +116,20 @@ async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) ->
 async def _continue_in_loop(ctx: Context, attempt: Attempt, value: Any) -> Any:
     async with AsyncExitStack() as stack:
         await enter(stack, [hook for hook in attempt.handler.hooks if hook.in_each_thread], ctx)
-        with _NoForkLeaves():
-            return await lazy_results.awaited(value)
+        pid = os.getpid()
+        try:
+            value = await lazy_results.awaited(value)
+        except BaseException as error:
+            _keep_forks_in(pid, error)
+            raise
+        _keep_forks_in(pid)
+        return value
 
 
-class _NoForkLeaves:
+def _keep_forks_in(pid: int, error: BaseException | None = None) -> None:
     """Ends a fork that returns or raises out of the handler. It would go on to leave the hooks, and to end the run a second time."""
-
-    def __enter__(self) -> None:
-        self._pid = os.getpid()
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
-        if os.getpid() != self._pid:
-            end_fork(error)
+    if os.getpid() != pid:
+        end_fork(error)
 
 
 def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:

@@ -43,13 +43,20 @@ class RunContext:
         self._open: list[HandlerTransaction] = []
         """The transaction that is open, if any."""
         self.handler = attempt.handler.name
-        self.job_id, self.scheduled_for = run.key.job_id, datetime.fromisoformat(run.key.scheduled_for)
+        self.job_id = run.key.job_id
         self.is_catchup, self.missed = run.catchup, run.missed
         self.attempt, self.fence = run.attempt, run.fence
-        self.idempotency_key = str(run.key)
         self.deadline = None if timeout is None else datetime.now(UTC) + timedelta(seconds=timeout)
         self._limit = math.inf if timeout is None else time.monotonic() + timeout
         """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
+
+    @property
+    def scheduled_for(self) -> datetime:
+        return datetime.fromisoformat(self._attempt.run.key.scheduled_for)
+
+    @property
+    def idempotency_key(self) -> str:
+        return str(self._attempt.run.key)
 
     def call(self) -> Any:
         """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""

@@ -37,8 +37,13 @@ def for_jsonb(text: str) -> str:
 def _in_order(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Orders the keys of an object as jsonb does: the shortest first, and then by their bytes."""
     if len(pairs) > 1:
-        pairs.sort(key=lambda pair: (len(pair[0].encode(errors="surrogatepass")), pair[0]))
+        pairs.sort(key=_place)
     return dict(pairs)
+
+
+def _place(pair: tuple[str, Any]) -> tuple[int, str]:
+    key = pair[0]
+    return len(key if key.isascii() else key.encode(errors="surrogatepass")), key
 
 
 def _distinct(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -41,11 +41,13 @@ if TYPE_CHECKING:
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
-_FREE = """exists (select from rota.run o where (o.job_id, o.scheduled_for) >= (r.job_id, r.scheduled_for)
-    and (o.job_id, o.scheduled_for) <= (r.job_id, r.scheduled_for) for update skip locked)"""
-"""Locks run `r`, and is false if another transaction has locked it.
+_FREE = """(r.xmax = 0 or exists (select from rota.run o where (o.job_id, o.scheduled_for) >= (r.job_id, r.scheduled_for)
+    and (o.job_id, o.scheduled_for) <= (r.job_id, r.scheduled_for) for update skip locked))"""
+"""False if another transaction has locked run `r`.
 
 A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
+A row that nobody has ever locked has no `xmax`. It is spared the lookup, which would make begins and ends a quarter slower. A lock in
+the instant between that check and the write does hold up the batch, at most until the statement times out and is repeated.
 """
 
 BEGIN = f"""
