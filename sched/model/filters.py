@@ -29,7 +29,7 @@ LONGEST = 1_000
 
 
 class About(NamedTuple):
-    """How users give a filter.
+    """The form in which users give a filter.
 
     metavar, help: for the option of the command line.
     example: for the field of the console.

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Shared(Finding, Limiting):
-    """What a part may call on the others, by the file that has it. `Finding` is in find_job.py, and `Limiting` in limits.py."""
+    """The methods that a part may call on the others, by the file that has it. `Finding` is in find_job.py, and `Limiting` in limits.py."""
 
     # access.py
 

@@ -46,7 +46,7 @@ _FREE = """(r.xmax = 0 or exists (select from rota.run o where (o.job_id, o.sche
 """False if another transaction has locked run `r`.
 
 A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
-A row that nobody has ever locked has no `xmax`. It is spared the lookup, which would make begins and ends a quarter slower. A lock in
+A row that no transaction has locked has no `xmax`. It skips the lookup, which would make begins and ends a quarter slower. A lock in
 the instant between that check and the write does hold up the batch, at most until the statement times out and is repeated.
 """
 

@@ -1,4 +1,4 @@
-"""What the Postgres store remembers about a scheduler between its claims."""
+"""The state that the Postgres store keeps for a scheduler between its claims."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Shared(Finding, Limiting):
-    """What a part may call on the others, by the file that has it. `Finding` is in access.py, and `Limiting` in admission.py."""
+    """The methods that a part may call on the others, by the file that has it. `Finding` is in access.py, and `Limiting` in admission.py."""
 
     listening = False
     """Whether notifications arrive."""
