@@ -2,7 +2,7 @@
 
     make bench                    short sizes, about half an hour on two cores
     make bench BENCH=--quick      tiny sizes, to check that everything works
-    make bench BENCH=--full       the sizes of docs/explanation/performance.md, about 90 minutes
+    make bench BENCH=--full       full sizes, about 90 minutes
 
 If a benchmark fails or takes too long, the others still run, and the exit status is 1.
 """
