@@ -1,4 +1,4 @@
-"""What a worker reports about the services behind its limits."""
+"""A worker reports successes and failures of the services behind its limits."""
 
 import json
 from types import SimpleNamespace
