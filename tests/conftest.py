@@ -80,6 +80,13 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     return True
 
 
+@pytest.fixture
+def caplog(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
+    """The log of this test alone. A task or loop that an earlier test has dropped logs an error whenever it is collected."""
+    gc.collect()
+    return caplog
+
+
 def missing(error: Exception) -> None:
     """Fails the test in CI and under make, and skips it elsewhere, because a server is unavailable."""
     if os.environ.get("CI") or os.environ.get("MAKELEVEL"):

@@ -285,12 +285,15 @@ def test_an_exit_that_a_thread_hands_to_the_loop_ends_only_its_callback():
 
 
 def test_a_task_outside_of_all_runs_can_still_exit():
+    tasks = []
+
+    async def exits_in_a_task_that_nobody_awaits():
+        tasks.append(asyncio.create_task(exits()))
+        await asyncio.wait(tasks)
+
     with pytest.raises(SystemExit):
         event_loop.run(exits_in_a_task_that_nobody_awaits())
-
-
-async def exits_in_a_task_that_nobody_awaits():
-    await asyncio.wait([asyncio.create_task(exits())])
+    assert tasks[0].exception().code == 3
 
 
 def test_ctrl_c_and_a_failed_test_pass_through_the_sandbox():
