@@ -6,36 +6,50 @@ limits of queues and tenants with `rota limits`, and can override those of handl
 
 from __future__ import annotations
 
-import json
 import re
-from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from datetime import timedelta
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base import storable
 from rota.sched.base.arguments import MOST, check_count, check_filled, check_text, quoted
-from rota.sched.base.durations import UNITS, duration_text, rfc3339, seconds
+from rota.sched.base.durations import UNITS, duration_text
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import check_name
-from rota.sched.model.policy import classes, given, positive
+from rota.sched.model.breaker import NEVER, Breaker, PauseLimit, ReportOutcomes
+from rota.sched.model.gates import GATES_LIMIT, JOB, KEY_LIMIT, StoredLimit, gates, only_alone, outside
+from rota.sched.model.policy import given
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Mapping
     from datetime import datetime
 
-    from rota.sched.model.policy import Duration, Errors
 
-KEY_LIMIT = 60
-"""Only the first characters of a key count, because the store has an index on keys."""
-GATES_LIMIT = 640
-"""The most characters of a run's limits that the SQL store can index. The longest names and keys fit, unless JSON escapes a key."""
-NEVER = "9999-12-31T00:00:00.000000Z"
-"""The end of a pause without an end."""
-JOB = "job:"
-"""The prefix of the limit of a single job, which has one run at a time. It comes from the overlap policy."""
+__all__ = [
+    "GATES_LIMIT",
+    "JOB",
+    "KEY_LIMIT",
+    "NEVER",
+    "Breaker",
+    "Each",
+    "EnforceLimits",
+    "Limit",
+    "LimitChange",
+    "PauseLimit",
+    "ReportOutcomes",
+    "SetLimit",
+    "StoredLimit",
+    "UnsetLimit",
+    "announced",
+    "changed",
+    "check_limit_name",
+    "gates",
+    "only_alone",
+    "outside",
+    "per_second",
+    "rate_text",
+    "rules_text",
+]
+"""Stores of other people also import the names of `breaker.py` and `gates.py` from here."""
 
-_ESCAPED = re.compile(r'[\x00-\x1f"\\]')
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)/([smhd])", re.ASCII)
 
 
@@ -64,44 +78,6 @@ class Each:
 
     def __post_init__(self) -> None:
         _check_numbers(self, "Each")
-
-
-@dataclass(frozen=True, slots=True)
-class Breaker:
-    """Pauses a `Limit` while the service behind its handlers is away.
-
-        Limit("stripe", running=20, breaker=Breaker(on=(ConnectionError,), pause="30s"))
-
-    The breaker opens when enough of the last attempts have failed with one of these errors. Then no run starts, and runs that wait
-    for a worker go back to the store. After the pause, one run tries the service, then two, four and eight. If one of them fails,
-    the next pause is twice as long.
-
-    An error in `on` is the fault of the service, so it does not count as an attempt, up to 20 times for each run.
-
-    Args:
-        on: the exceptions that show that the service is away.
-        failures: the part of the last attempts that must have failed, from 0 to 1.
-        of: the number of attempts to look at.
-        within: ignores attempts from before a gap of this length.
-        pause: the length of the first pause.
-        cap: the length of the longest pause.
-    """
-
-    on: Errors
-    failures: float = 0.5
-    of: int = 20
-    within: Duration = 60.0
-    pause: Duration = 30.0
-    cap: Duration = 600.0
-
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "on", classes(self.on, "Breaker on"))
-        check_count(self.of, "Breaker of")
-        if isinstance(self.failures, bool) or not isinstance(self.failures, int | float) or not 0 < self.failures <= 1:
-            raise UsageError(f"Breaker failures is {quoted(self.failures)}: give a part such as 0.5")
-        for name in ("within", "pause", "cap"):
-            what = f"Breaker {name}"
-            object.__setattr__(self, name, positive(seconds(getattr(self, name), what), what))
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,90 +133,6 @@ def _check_numbers(limit: Limit | Each, what: str) -> None:
     if limit.running is not None:
         check_count(limit.running, f"{what} running")
     object.__setattr__(limit, "rate", per_second(limit.rate, f"{what} rate"))
-
-
-# Limits in the store.
-
-
-@dataclass(frozen=True, slots=True)
-class StoredLimit:
-    """A limit in the store.
-
-    name: its name, `queue:NAME` or `tenant:NAME`.
-    handlers: the handlers that have it.
-    code: the rules from the code, as `Limit.rules` returns them.
-    own: the rules that users have set. They override those from the code. `keys` has the rules of single keys.
-    state: its pause, and what `admission.py` notes.
-    """
-
-    name: str
-    handlers: Sequence[str] = ()
-    code: Mapping[str, Any] = field(default_factory=dict)
-    own: Mapping[str, Any] = field(default_factory=dict)
-    state: Mapping[str, Any] = field(default_factory=dict)
-
-    @property
-    def key(self) -> str | None:
-        """The argument that is the key, or "tenant". Tenants take turns in a limited queue."""
-        return "tenant" if self.name.startswith("queue:") else self.code.get("key")
-
-    def rule(self, key: str | None = None) -> Mapping[str, Any]:
-        """The rules for all runs, or for those of one key."""
-        if key is None:
-            return {**self.code, **self.own}
-        return {**(self.code.get("each") or {}), **self.own.get("keys", {}).get(key, {})}
-
-    def covers(self, queue: str, handler: str, tenant: str | None) -> bool:
-        """Whether runs of this kind pass the limit."""
-        return handler in self.handlers or self.name in {f"queue:{queue}", f"tenant:{tenant}"}
-
-    def key_of(self, tenant: str | None, args: str) -> str:
-        """The key of a run, from its tenant or its arguments (JSON text). `gates` of the Postgres store does the same in SQL."""
-        text = tenant if self.key == "tenant" else None
-        if self.key and self.key != "tenant":
-            with suppress(ValueError, RecursionError, AttributeError):  # a row may hold anything
-                value = storable.loads(args).get(self.key)
-                text = None if value is None else storable.as_text(value)
-        return (text or "")[:KEY_LIMIT]
-
-    @property
-    def useless(self) -> bool:
-        """Whether nothing uses the limit any more."""
-        return not (self.handlers or self.own or self.state.get("until"))
-
-
-def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None:
-    """The queue of a run, and the limits that it has to pass, each with its key, as JSON text. None if there are no limits.
-
-    run: has the columns `job_id`, `queue`, `handler`, `tenant` and `args`.
-    alone: the runs of its job must not overlap.
-    """
-    found = [
-        [each.name, each.key_of(run.tenant, run.args)]
-        for each in sorted(limits, key=lambda each: (":" in each.name, each.name))
-        if each.covers(run.queue, run.handler, run.tenant)
-    ]
-    found += [[f"{JOB}{run.job_id}", ""]] if alone else []
-    if not found:
-        return None
-    text = json.dumps([run.queue, *found], ensure_ascii=False)
-    if len(text) <= GATES_LIMIT:
-        return text
-    return json.dumps([run.queue, *([name, _ESCAPED.sub("_", key)] for name, key in found)], ensure_ascii=False)
-
-
-def only_alone(limits: str) -> bool:
-    """Whether a run has no limits except that it must not overlap others of its job."""
-    return all(name.startswith(JOB) for name, _ in json.loads(limits)[1:])
-
-
-def outside(limits: Iterable[StoredLimit], run: Any, name: str | None) -> bool:
-    """Whether a published run has to pass its limits again, because limit `name` has changed or another one is new."""
-    return any(
-        each.covers(run.queue, run.handler, run.tenant)
-        and (each.name == name or f", [{json.dumps(each.name)}" not in (run.limits or ""))
-        for each in limits
-    )
 
 
 # Changes.
@@ -301,61 +193,6 @@ class UnsetLimit:
         keys = {key: rules for key, rules in old.own.get("keys", {}).items() if key != self.key}
         return replace(
             old, own={**{k: v for k, v in old.own.items() if k != "keys"}, **({"keys": keys} if keys else {})}
-        )
-
-
-@dataclass(frozen=True, slots=True)
-class PauseLimit:
-    """Pauses a limit for some seconds, or until it is resumed. 0 resumes it."""
-
-    name: str
-    seconds: float | None
-    by: str
-    reason: str | None = None
-    extend: bool = False
-    """Keep an earlier pause that ends later."""
-
-    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
-        if self.seconds == 0:
-            return replace(old, state={})
-        until = NEVER if self.seconds is None else rfc3339(now + timedelta(seconds=self.seconds))
-        if self.extend and old.state.get("until", "") >= until:
-            return old
-        why = {"until": until, "by": self.by, "why": self.reason, "since": rfc3339(now)}
-        return replace(old, state={**old.state, **why})
-
-
-@dataclass(frozen=True, slots=True)
-class ReportOutcomes:
-    """A worker reports how its latest attempts ended: 1 for an error that the breaker counts, 0 for anything else."""
-
-    name: str
-    outcomes: str
-    by: str
-    error: str
-
-    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
-        """Opens the breaker if enough attempts have failed, or if one fails while it is half open."""
-        breaker, state = old.rule().get("breaker"), dict(old.state)
-        if not breaker or state.get("until", "") > rfc3339(now):
-            return old  # these attempts began before the pause
-        fresh = state.get("heard", "") > rfc3339(now - timedelta(seconds=breaker["within"]))
-        last = (f"{state.get('last', '') if fresh else ''}{self.outcomes}")[-breaker["of"] :]
-        enough = len(last) == breaker["of"] and last.count("1") >= breaker["failures"] * breaker["of"]
-        if not (enough or ("opened" in state and "1" in self.outcomes)):
-            return replace(old, state={**state, "last": last, "heard": rfc3339(now)})
-        opened = state.get("opened", 0) + 1
-        pause = min(breaker["cap"], breaker["pause"] * 2 ** min(opened - 1, 30))
-        why = f"its breaker is open: {self.error}"
-        return replace(
-            old,
-            state={
-                "opened": opened,
-                "until": rfc3339(now + timedelta(seconds=pause)),
-                "by": self.by,
-                "why": why,
-                "since": rfc3339(now),
-            },
         )
 
 

@@ -22,6 +22,7 @@ MEMBERS = "sched/store/postgres/upkeep/members.py"
 DEAD = "sched/store/postgres/jobs/redrive.py"
 FIRING = "sched/store/postgres/jobs/fire_schedules.py"
 TURNS = "sched/store/postgres/jobs/admission.py"
+LIMITS = "sched/store/postgres/jobs/limits.py"
 CHANGING = "sched/store/postgres/jobs/changes.py"
 CHANGES = "sched/store/common/changes.py"
 EDIT = "sched/timing/edit.py"
@@ -576,7 +577,7 @@ MUTATIONS = (
     Mutation(
         "two-schedulers-give-away-the-same-slot",
         0,
-        (Edit(TURNS, "where name = 'turns' for update", "where name = 'turns'"),),
+        (Edit(LIMITS, "where name = 'turns' for update", "where name = 'turns'"),),
         (AT_ONCE + "test_two_schedulers_start_only_one_held_run",),
     ),
     Mutation(
@@ -600,7 +601,7 @@ MUTATIONS = (
     Mutation(
         "published-runs-ignore-a-new-limit",
         0,
-        (Edit(TURNS, "and r.ready_at is null and exists (", "and false and exists ("),),
+        (Edit(LIMITS, "and r.ready_at is null and exists (", "and false and exists ("),),
         (CONFORMANCE + "test_a_new_limit_applies_to_runs_that_are_already_published",),
     ),
     Mutation(

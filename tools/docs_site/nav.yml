@@ -10,6 +10,7 @@ nav:
           - docs/guides/scheduling.md
           - docs/guides/retries.md
           - docs/guides/limits.md
+          - docs/guides/breakers.md
           - docs/guides/effects-once.md
           - docs/guides/long-jobs.md
           - docs/guides/hooks.md

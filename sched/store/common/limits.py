@@ -1,38 +1,30 @@
-"""Changes and lists limits, and notes those that workers announce. Every store uses this, and provides the statements."""
+"""Changes limits, and notes those that workers announce. Every store uses this, and provides the statements."""
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING, Protocol
 
-from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
 from rota.sched.model.limits import EnforceLimits, SetLimit, announced, changed
+from rota.sched.store.common.admission import COUNTED, Admitting, add_waits, limits_in_use, next_turns
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Mapping
     from datetime import datetime
 
-    from rota.sched.model.admission import Slot
     from rota.sched.model.limits import LimitChange, StoredLimit
     from rota.sched.model.names import HandlerRow
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
-COUNTED = 10_000
-"""Held runs with the same limits are counted up to this number."""
+__all__ = ["COUNTED", "Limiting", "add_waits", "announce_limits", "change_limits", "limits_in_use", "next_turns"]
+"""Stores of other people import all of these from here."""
 
 
-class Limiting(Protocol):
+class Limiting(Admitting, Protocol):
     """The statements that a store provides for limits."""
-
-    def clock(self) -> Steps[datetime]:
-        """The store's time."""
 
     def lock_turns(self) -> Steps[datetime]:
         """Waits until no other transaction changes limits or starts held runs. Returns the store's time."""
-
-    def known_limits(self) -> Steps[dict[str, StoredLimit]]:
-        """All limits by name."""
 
     def write_limits(self, limits: Mapping[str, StoredLimit]) -> Steps[None]:
         """Stores limits. Deletes those that nothing uses any more."""
@@ -42,18 +34,6 @@ class Limiting(Protocol):
 
         These are the runs of the limit `name`, and those that were published before a limit applied to them.
         """
-
-    def occupied(self) -> Steps[list[Slot]]:
-        """The published runs that have limits, except those that wait for a worker with their handler."""
-
-    def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Locks jobs, so that no new tick of them starts. Returns those without a run that is published or waits for a retry."""
-
-    def lanes(self, most: int) -> Steps[list[HeldGroup]]:
-        """The held runs, counted up to `most` in each group. Stores of other people implement it under this name."""
-
-    def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
-        """The number of held runs with the same limits that were due before this time, up to `most`."""
 
 
 def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row]]:
@@ -72,34 +52,6 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
         if isinstance(change, SetLimit) or new.state.get("until") != (old.state.get("until") if old else None):
             yield from store.withdraw(change.name)
     return []
-
-
-def next_turns(
-    store: Limiting, groups: Sequence[HeldGroup], queues: Collection[str], now: datetime, most: int
-) -> Steps[Turns]:
-    """Decides which held runs start now, at most `most`. Skips groups whose queue is not in `queues`."""
-    jobs = [group.job for group in groups if group.job]
-    free = (yield from store.free_jobs(jobs)) if jobs else set()
-    ours = [group for group in groups if group.queue in queues and (group.job is None or group.job in free)]
-    if not ours:
-        return Turns({}, {}, AGAIN)
-    return plan((yield from store.known_limits()), (yield from store.occupied()), ours, now, most)
-
-
-def limits_in_use(store: Limiting) -> Steps[list[Row]]:
-    """All limits, with what waits for them."""
-    known, now = (yield from store.known_limits()), (yield from store.clock())
-    return overview(known, (yield from store.occupied()), (yield from store.lanes(COUNTED)), now)
-
-
-def add_waits(store: Limiting, runs: Iterable[Row]) -> Steps[None]:
-    """Adds `waits` to held runs: the limit that holds them, why, and how many runs are ahead."""
-    for run in runs:
-        if run["state"] == "held":
-            limits, due_at = json.dumps(run["limits"], ensure_ascii=False), run["due_at"]
-            known, now = (yield from store.known_limits()), (yield from store.clock())
-            found = held_by(known, (yield from store.occupied()), HeldGroup(limits, 1, due_at), now)
-            run["waits"] = {**found, "ahead": (yield from store.ahead(limits, due_at, COUNTED))}
 
 
 def announce_limits(store: Limiting, handlers: Iterable[HandlerRow]) -> Steps[None]:

@@ -1,4 +1,4 @@
-"""Holds runs that have limits in the SQL store, and admits them when their limits have room."""
+"""Admits held runs of the SQL store when their limits have room. `rota.sched.model.admission` decides which of them start."""
 
 from __future__ import annotations
 
@@ -7,51 +7,55 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
-from rota.sched.model.limits import JOB, gates
-from rota.sched.model.planning import takes_turns
+from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.run import Run
-from rota.sched.store.common.limits import next_turns
+from rota.sched.model.states import is_under_way, states_that, takes_slot
+from rota.sched.store.common.admission import next_turns
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.claim import GOING
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Sequence
     from datetime import datetime
 
-    from rota.sched.base.ids import RunKey
     from rota.sched.model.admission import Turns
 
 
-_j, _r = t.job.c, t.run.c
+_r = t.run.c
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
-_SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
-_IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
-_IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}', autoescape=True))
-"""Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
+_PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
+_SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
+_SLOTS = _SLOTS.where(_r.limits.is_not(None), _r.unknown_since.is_(None), _PUBLISHED)
+_GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
 
 
 class Admission(Base):
-    """Decides which runs are held, and which held runs start."""
+    """The runs that wait for their limits."""
 
-    def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
-        """Holds the runs that have limits. Returns the others."""
-        limits = yield from self._gates(runs, new)
-        yield from self.write(run.held(mine) for run in runs if (mine := limits[run.key]))
-        return [run._replace(limits=None) for run in runs if not limits[run.key]]
+    @staticmethod
+    def occupied() -> Steps[list[Slot]]:
+        return [Slot(limits, state == "running", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
 
-    def _gates(self, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:
-        """The limits that each run has to pass. `new` has the runs that one-off jobs have just become."""
-        if not runs:
-            return {}
-        known = (yield from self.known_limits()).values()
-        schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
-        alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
-        if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
-            alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
-        own = {run.key for run in runs if run.job_id in ended and f'["{JOB}' in (run.limits or "")}
-        return {run.key: gates(known, run, alone=run.job_id in alone or run.key in own) for run in runs}
+    @staticmethod
+    def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
+        jobs = sa.select(t.job.c.id).where(t.job.c.id.in_(ids))
+        locked = {job_id for (job_id,) in (yield Query(jobs))} - {
+            job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
+        }
+        under_way = _r.state.in_(states_that(is_under_way))
+        busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
+        return {*ids} - locked - {job_id for (job_id,) in (yield Query(busy))}
+
+    @staticmethod
+    def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
+        held = sa.select(sa.func.count()).where(_r.state == "held", _r.limits == limits, _r.due_at < due_at)
+        return min(most, (yield Query(held))[0][0])
+
+    @staticmethod
+    def lanes(most: int) -> Steps[list[HeldGroup]]:
+        return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]
 
     def turns(self, now: datetime, most: int) -> Steps[Turns]:
         """The held runs that may start now."""
@@ -67,7 +71,7 @@ class Admission(Base):
             runs += [Run(*row) for row in (yield Query(_HELD.where(_r.limits == group.limits).limit(number)))]
         if turns.states:
             yield from self.write_limits({name: replace(limits[name], state=s) for name, s in turns.states.items()})
-        passed = yield from self._gates(runs)
+        passed = yield from self.gates_of(runs)
         yield from self.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
         starting = [run for run in runs if passed[run.key] == run.limits]
         return (yield from self.dispatch(starting, member, rfc3339(at)))

@@ -1,4 +1,4 @@
-"""Limits and held runs in the SQL store. `rota.sched.model.admission` decides which of them start."""
+"""Limits in the SQL store, and the limits that each run has to pass."""
 
 from __future__ import annotations
 
@@ -8,27 +8,30 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.limits import JOB, StoredLimit, gates, outside
-from rota.sched.model.states import is_admitted, is_under_way, states_that, takes_slot
+from rota.sched.model.planning import takes_turns
+from rota.sched.model.states import is_admitted, states_that
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.run import Run
 
 
-_r = t.run.c
+_j, _r = t.job.c, t.run.c
 _LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
-_PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
-_SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
-_SLOTS = _SLOTS.where(_r.limits.is_not(None), _r.unknown_since.is_(None), _PUBLISHED)
-_GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
+_SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
+_IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
+_IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}', autoescape=True))
+"""Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
 
 
 class Limits(Base):
-    """Limits, and the runs that wait for them."""
+    """Stores limits, and holds the runs that have some."""
 
     def clock(self) -> Steps[datetime]:
         return datetime.fromisoformat((yield from self.now()))
@@ -67,25 +70,20 @@ class Limits(Base):
             run._replace(limits=gates(limits.values(), run, alone=f'["{JOB}' in (run.limits or ""))) for run in counted
         )
 
-    @staticmethod
-    def occupied() -> Steps[list[Slot]]:
-        return [Slot(limits, state == "running", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
+    def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
+        """Holds the runs that have limits. Returns the others."""
+        limits = yield from self.gates_of(runs, new)
+        yield from self.write(run.held(mine) for run in runs if (mine := limits[run.key]))
+        return [run._replace(limits=None) for run in runs if not limits[run.key]]
 
-    @staticmethod
-    def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
-        jobs = sa.select(t.job.c.id).where(t.job.c.id.in_(ids))
-        locked = {job_id for (job_id,) in (yield Query(jobs))} - {
-            job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
-        }
-        under_way = _r.state.in_(states_that(is_under_way))
-        busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
-        return {*ids} - locked - {job_id for (job_id,) in (yield Query(busy))}
-
-    @staticmethod
-    def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
-        held = sa.select(sa.func.count()).where(_r.state == "held", _r.limits == limits, _r.due_at < due_at)
-        return min(most, (yield Query(held))[0][0])
-
-    @staticmethod
-    def lanes(most: int) -> Steps[list[HeldGroup]]:
-        return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]
+    def gates_of(self, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:
+        """The limits that each run has to pass. `new` has the runs that one-off jobs have just become."""
+        if not runs:
+            return {}
+        known = (yield from self.known_limits()).values()
+        schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
+        alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
+        if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
+            alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
+        own = {run.key for run in runs if run.job_id in ended and f'["{JOB}' in (run.limits or "")}
+        return {run.key: gates(known, run, alone=run.job_id in alone or run.key in own) for run in runs}

@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 
 
 class Shared(Finding, Limiting):
-    """The methods that a part may call on the others, by the file that has it. `Finding` is in find_job.py, and `Limiting` in limits.py."""
+    """The methods that a part may call on the others, by the file that has it.
+
+    `Finding` is in find_job.py, and `Limiting` in limits.py and admission.py.
+    """
 
     # access.py
 
@@ -39,9 +42,6 @@ class Shared(Finding, Limiting):
     def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]: ...
 
     # admission.py
-
-    @abstractmethod
-    def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]: ...
 
     @abstractmethod
     def turns(self, now: datetime, most: int) -> Steps[Turns]: ...
@@ -102,6 +102,14 @@ class Shared(Finding, Limiting):
 
     @abstractmethod
     def has_queue(self, name: str) -> Steps[bool]: ...
+
+    # limits.py
+
+    @abstractmethod
+    def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]: ...
+
+    @abstractmethod
+    def gates_of(self, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]: ...
 
     # overdue.py
 

@@ -1,4 +1,4 @@
-"""Limits and held runs. `rota.sched.model.admission` decides which of them start.
+"""Held runs. `rota.sched.model.admission` decides which of them start.
 
 A held run has no message and takes no slot. Its row is found by the index run_held, however many others there are. One transaction at
 a time starts held runs or changes limits: it locks the row `turns` of `rota.duty`, and only then reads which slots are free. With the
@@ -13,38 +13,27 @@ from typing import TYPE_CHECKING
 from psycopg.types.json import Jsonb
 from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.attempts import Dispatch
-from rota.sched.model.limits import StoredLimit
 from rota.sched.model.states import is_under_way, takes_slot
-from rota.sched.store.common.limits import next_turns
+from rota.sched.store.common.admission import next_turns
 from rota.sched.store.postgres.fragments import (
-    ALIVE,
     HELD,
     LIVE_MEMBER,
     SAME_RUN,
     alone,
-    covers,
     gates,
     state_that,
     tick,
 )
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from datetime import datetime
+    from collections.abc import Sequence
 
     from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
 MOST_GROUPS = 1000
 """The most groups that a scheduler looks at in one go. The next look continues after them."""
-
-LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
-LIMITS = "select name, handlers, code, own, state from rota.limits"
-WRITE = """
-insert into rota.limits (name, handlers, key, code, own, state) values (%s, %s, %s, %s, %s, %s)
-on conflict (name) do update set handlers = excluded.handlers, key = excluded.key, code = excluded.code, own = excluded.own,
-  state = excluded.state
-"""
 
 # Runs with a `ready_at` have given up their slots. A run without a handler keeps none, or a mistake would block a limit for an hour.
 SLOTS = f"""
@@ -104,52 +93,9 @@ from turn x where {SAME_RUN}
 returning dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100)
 """
 
-# Claims that do not know a new limit yet have locked their members. They have ended when this returns. Running runs continue, but
-# count from now on.
-CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
-WITHDRAW = f"""
-with x as materialized (
-  select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, state = 'running' as runs from rota.run r
-  where r.{ALIVE} and r.ready_at is null and exists (
-    select from rota.limits l where {covers("r")}
-      and (l.name = %(name)s or strpos(coalesce(r.limits, ''), ', ["' || l.name || '"') = 0))
-  order by 1, 2 for update skip locked
-)
-update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
-  dispatch = case when x.runs then r.dispatch else 0 end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
-from x where {SAME_RUN}
-"""
 
-
-class Admission:
-    """Limits, and the runs that wait for them."""
-
-    @staticmethod
-    def clock() -> Steps[datetime]:
-        rows: list[tuple[datetime]] = yield Query("select clock_timestamp()")
-        return rows[0][0]
-
-    @staticmethod
-    def lock_turns() -> Steps[datetime]:
-        rows: list[tuple[datetime]] = yield Query(LOCK)
-        return rows[0][0]
-
-    @staticmethod
-    def known_limits() -> Steps[dict[str, StoredLimit]]:
-        return {name: StoredLimit(name, *rest) for name, *rest in (yield Query(LIMITS))}
-
-    @staticmethod
-    def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
-        for name, limit in sorted(limits.items()):
-            rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, limit.state))
-            yield Query(WRITE, [name, list(limit.handlers), limit.key, *rules])
-        if useless := [name for name, limit in limits.items() if limit.useless]:
-            yield Query("delete from rota.limits where name = any(%s)", [useless])
-
-    @staticmethod
-    def withdraw(name: str | None) -> Steps[None]:
-        yield Query(CLAIMS)
-        yield Query(WITHDRAW, {"name": name})
+class Admission(Shared):
+    """The runs that wait for their limits."""
 
     @staticmethod
     def occupied() -> Steps[list[Slot]]:

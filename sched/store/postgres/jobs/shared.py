@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 class Shared(Finding, Limiting):
-    """The methods that a part may call on the others, by the file that has it. `Finding` is in access.py, and `Limiting` in admission.py."""
+    """The methods that a part may call on the others, by the file that has it.
+
+    `Finding` is in access.py, and `Limiting` in limits.py and admission.py.
+    """
 
     listening = False
     """Whether notifications arrive."""
