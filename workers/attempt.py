@@ -59,6 +59,7 @@ class Attempt:
     sent: the end was sent before, but the response was lost.
     error: the exception that has killed the run, until the store has its end.
     progress, checkpoint: JSON text.
+    unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     """
 
     delivered: DeliveredRun
@@ -82,6 +83,7 @@ class Attempt:
     error: BaseException | None = None
     progress: str | None = None
     checkpoint: str | None = None
+    unknown_after: float = 3600.0
 
     def arguments(self) -> dict[str, Any]:
         """Returns the arguments by name. Raises NoRetry if the stored arguments are invalid."""

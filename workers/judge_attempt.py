@@ -5,16 +5,17 @@ from __future__ import annotations
 import asyncio
 import json
 import traceback
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rough_text
 from rota.sched.base.errors import Superseded, Unreachable
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
-from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
+from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
 from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.policy import Retry
-from rota.sched.model.run import entry
+from rota.sched.model.run import entry, pause_without_handler
 from rota.workers import results
 
 if TYPE_CHECKING:
@@ -52,9 +53,26 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     return _forgiven(attempt, error, _failure(attempt, error, random, elapsed), random)
 
 
+def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
+    """Defers a run whose arguments this worker does not know, until no worker has accepted them for `unknown_after` seconds.
+
+    The first pauses are short, because a deploy usually has newer workers already.
+    """
+    run, why = attempt.run, _text(error)
+    first = age = run.schedule_lag + run.queue_lag
+    with suppress(TypeError, ValueError):
+        first = min(age, float(run.unknown_at or age))
+    if age - first >= attempt.unknown_after:
+        reason = f"{why}; no worker has accepted it for {attempt.unknown_after:g} s"
+        return attempt.end("dead", reason, error=describe(run.attempt, error))
+    note = entry(run.attempt, "UnknownArgument", why, unknown_at=repr(first))
+    pause = min(max(1.0, (age - first) / 4), pause_without_handler(attempt.unknown_after))
+    return attempt.end("snooze", error=note, seconds=pause)
+
+
 def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -> End:
     """Returns the end of a failed attempt, which does not count if the error is the fault of a service (see `End.hold`)."""
-    limit, pause = attempt.handler.limit, None
+    limit, pause = None if isinstance(error, UnknownArgument) else attempt.handler.limit, None
     if limit is not None and isinstance(error, RetryAfter):
         pause = error.seconds if error.limit else None
     elif limit is not None and limit.breaker is not None and isinstance(error, limit.breaker.on):
@@ -91,6 +109,8 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
     if attempt.cancelled:
         by_us = isinstance(error, asyncio.CancelledError)
         return attempt.end("cancelled", "cancelled while it ran", error=None if by_us else entry)
+    if isinstance(error, UnknownArgument):
+        return _left_to_others(attempt, error)
     if isinstance(error, Unreachable):
         return attempt.end("snooze", error=entry, seconds=OUTAGE.delay(run.failures + 1, random))
     policy = attempt.policy.retrying(attempt.handler.retry)

@@ -220,15 +220,23 @@ class Pipeline:
             self._explain(batch[key], standing)
 
     def _execute(self, batch: Mapping[RunKey, DeliveredRun], begun: list[Begun]) -> None:
-        now = time.monotonic()
+        now, after = time.monotonic(), self.settings.unknown_after
         attempts = [
-            Attempt(batch[run.key], run, self.handlers[run.handler], now, _policy(run), checkpoint=run.checkpoint)
+            Attempt(
+                batch[run.key],
+                run,
+                self.handlers[run.handler],
+                now,
+                _policy(run),
+                checkpoint=run.checkpoint,
+                unknown_after=after,
+            )
             for run in begun
         ]
         self.running.update({(run.key, run.fence): attempt for run, attempt in zip(begun, attempts, strict=True)})
         self.begun.update(attempt.delivered.queue for attempt in attempts)
         # The others have also waited for a retry, or for their limits.
-        first = [run for run in begun if run.attempt == 1 and not (run.losses or run.limited)]
+        first = [run for run in begun if run.attempt == 1 and not (run.losses or run.limited or run.unknown_at)]
         self.stats.observe("schedule", [run.schedule_lag for run in first])
         self.stats.observe("queue", [run.queue_lag for run in first])
         delays = [run.schedule_lag + run.queue_lag for run in first]

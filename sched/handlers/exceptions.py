@@ -28,6 +28,10 @@ class NoRetry(Exception):  # noqa: N818 - a signal to the worker
         self.reason = reason
 
 
+class UnknownArgument(NoRetry):
+    """A job has an argument or a value that its handler does not know. Newer code may have submitted it, so a worker defers the run."""
+
+
 class Cancel(Exception):  # noqa: N818
     """Raise this in a handler if the work is no longer needed. The run ends as cancelled, which does not count as a failure.
 

@@ -19,7 +19,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.json_schema import linked
 from rota.sched.handlers.callables import called, name_of
-from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.returns import Returns
 from rota.sched.handlers.signature import (
     PlainArguments,
@@ -125,21 +125,28 @@ class Handler(Generic[P, R]):
     def invoke(self, ctx: Context, args: dict[str, Any]) -> Any:
         """Calls the function with the arguments of a job, and with the context if its first parameter is one.
 
-        Raises NoRetry if an argument is missing or does not fit its annotation, because the handler has changed since the submit.
+        Raises UnknownArgument for an argument or value that the signature does not take, and NoRetry if an argument is missing.
         """
         if self._conversion is not None or not self._surely_valid(args):
-            try:
-                args = self._plain.load(args if self._conversion is None else self._conversion.load(args))
-            except UsageError as error:
-                raise NoRetry(f"the job does not fit its handler: {error}") from None
+            args = self._load(args)
         try:
             return self.function(ctx, **args) if self._wants_context else self.function(**args)
-        except TypeError:
+        except TypeError:  # only the call shows that an argument is missing, because a decorator may supply it
             missing = [name for name in self.schema["required"] if name not in args]
             if missing:
                 why = f"handler {self.name} needs the argument {missing[0]!r}: give it a default, or redrive with new args"
                 raise NoRetry(f"the job does not fit its handler: {why}") from None
             raise
+
+    def _load(self, args: dict[str, Any]) -> dict[str, Any]:
+        """Returns stored arguments with the annotated types."""
+        if self.schema["additionalProperties"] is False and (unknown := args.keys() - self.schema["properties"].keys()):
+            why = f"handler {self.name} has no argument {quoted(min(unknown))}: add it, or redrive with new args"
+            raise UnknownArgument(f"the job does not fit its handler: {why}")
+        try:
+            return self._plain.load(args if self._conversion is None else self._conversion.load(args))
+        except UsageError as error:
+            raise UnknownArgument(f"the job does not fit its handler: {error}") from None
 
 
 _RESERVED = frozenset({*vars(Handler), "__wrapped__"})

@@ -74,7 +74,7 @@ class Settings:
     reconcile_after: float = 120.0
     """If a run waits this long, and its queue is empty or newer runs have started, its message is lost and is published again."""
     unknown_after: float = 3600.0
-    """A run is dead if no worker has had its handler for this time."""
+    """A run is dead if no worker has had its handler, or accepted its arguments, for this time."""
     ack_timeout: float = 1800.0
     """The `consumer_timeout` of your RabbitMQ. A worker replaces or returns each message after a third of it."""
     batch: int = 500

@@ -30,6 +30,7 @@ class Begun(NamedTuple):
     catchup, missed: as in `rota.sched.timing.plan.NewRun`.
     blocked: an earlier attempt blocked the event loop of its worker (`workers/blocked_loop.py`).
     limited: the run has limits, so it waits for a retry in the store, without a slot.
+    unknown_at: the run's age in seconds, as text, when a worker first deferred it for an unknown argument. None after any other end.
     """
 
     key: RunKey
@@ -48,6 +49,7 @@ class Begun(NamedTuple):
     missed: int | None = 0
     blocked: bool = False
     limited: bool = False
+    unknown_at: str | None = None
 
 
 class Standing(NamedTuple):

@@ -16,6 +16,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import NO_RESULT, Begun, Death, Dispatch, End, Standing
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
+from rota.sched.model.gates import only_alone
 from rota.sched.model.job import INHERITED
 from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
 
@@ -172,6 +173,7 @@ class Run(NamedTuple):
             self.missed,
             any(error.get("type") == "LoopBlocked" for error in errors if isinstance(error, dict)),
             self.limits is not None,
+            errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:
@@ -333,13 +335,17 @@ class Run(NamedTuple):
         """A worker lacks the run's handler. The run is dead if no worker has had it for `after` seconds.
 
         seen: when a worker last announced the handler.
+
+        A run with limits gives up its slot and its message, like a retry, and passes its limits again after the pause.
         """
-        if self.unknown_since is None:
-            return self._replace(unknown_since=now)
-        if max(self.unknown_since, seen or "") >= shifted(now, -after):
-            return self
-        why = f"no worker of queue {self.queue} has had handler {self.handler[:101]} for {after:.15g} s"
-        return self.ended("dead", f"unknown handler: {why}", now)
+        if self.unknown_since is not None and max(self.unknown_since, seen or "") < shifted(now, -after):
+            why = f"no worker of queue {self.queue} has had handler {self.handler[:101]} for {after:.15g} s"
+            return self.ended("dead", f"unknown handler: {why}", now)
+        run = self._replace(unknown_since=self.unknown_since or now)
+        if self.limits is None or only_alone(self.limits):
+            return run
+        again = max(shifted(now, pause_without_handler(after)), self.retry_at or "")
+        return run._replace(state="retrying", dispatch=0, retry_at=again, ready_at=again)
 
     def set_back(self, now: str) -> Run:
         """The store's clock was set back to `now`. A retry keeps its delay, counted from now."""
@@ -417,9 +423,9 @@ def expiry(due: str, policy: str | None) -> str | None:
     return None if expires is None else shifted(due, expires)
 
 
-def entry(attempt: int, kind: str, message: str) -> str:
+def entry(attempt: int, kind: str, message: str, **more: str) -> str:
     """The entry for an interruption, as JSON text. Runs keep such entries among their errors."""
-    return json.dumps({"attempt": attempt, "type": kind, "message": message, "interruption": True})
+    return json.dumps({"attempt": attempt, "type": kind, "message": message, "interruption": True, **more})
 
 
 def unknown_to_worker(key: RunKey, fence: int, attempt: int, cancel_requested: bool) -> End:  # noqa: FBT001 - a column

@@ -29,7 +29,7 @@ NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 @pytest.fixture
 def fleet(store_url, broker_url, tmp_path):
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
-        fleet.env |= {"ROTA_APP": "typed_app:app", "PYTHONPATH": str(HERE)}
+        fleet.env |= {"ROTA_APP": "typed_app:app", "PYTHONPATH": str(HERE), "ROTA_UNKNOWN_AFTER": "2"}
         fleet.start("scheduler")
         fleet.start("worker")
         fleet.until_working()
@@ -85,13 +85,14 @@ def test_the_command_line_checks_and_submits_text(fleet):
     assert why in fleet.rota("submit", "sync", "--args", json.dumps(args), code=2)
 
 
-def test_arguments_that_no_longer_fit_are_dead_at_once_and_can_be_replaced(fleet):
+def test_arguments_that_no_longer_fit_are_dead_after_a_while_and_can_be_replaced(fleet):
     with Client.open(fleet.store) as client:
         old = client.submit(Call("remind", {"customer": 7, "at": "2026-01-01T12:00:00Z"}, "typed")).id
         fleet.until("the end of a run", lambda: client.get(old).state == "dead")
         (dead,) = client.get(old).dead
         assert dead["attempt"] == 1
         assert "argument remind.customer is 7: give a UUID" in dead["reason"]
+        assert dead["reason"].endswith("no worker has accepted it for 2 s")
         with pytest.raises(UsageError, match=r"remind\.at is '2026-01-01T12:00:00': give a time with its offset"):
             client.redrive(old, args={"customer": ID, "at": NOON.replace(tzinfo=None)})
         assert len(client.redrive(old, args={"customer": ID, "at": NOON}).runs) == 1

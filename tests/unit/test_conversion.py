@@ -24,7 +24,7 @@ from pydantic_core import to_jsonable_python
 from rota import Client
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.app import App
-from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.limits import Limit
@@ -408,7 +408,7 @@ def test_arguments_that_no_longer_fit_the_handler_are_not_retried():
         handler.invoke(None, {"a": "seven"})
     with pytest.raises(NoRetry, match="handler f needs the argument 'a': give it a default, or redrive"):
         handler.invoke(None, {"b": 1})
-    with pytest.raises(TypeError, match="unexpected keyword"):  # a newer worker may take the next attempt
+    with pytest.raises(UnknownArgument, match="no argument 'c'"):  # a newer worker may take the run
         handler.invoke(None, {"a": str(ID), "c": 1})
 
 

@@ -26,6 +26,7 @@ from rota.sched.store.conformance.events import *
 from rota.sched.store.conformance.limits import *
 from rota.sched.store.conformance.membership import *
 from rota.sched.store.conformance.names import *
+from rota.sched.store.conformance.old_workers import *
 from rota.sched.store.conformance.overdue import *
 from rota.sched.store.conformance.overlap import *
 from rota.sched.store.conformance.reading import *

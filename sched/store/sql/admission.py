@@ -27,7 +27,7 @@ _r = t.run.c
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
 _SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
-_SLOTS = _SLOTS.where(_r.limits.is_not(None), _r.unknown_since.is_(None), _PUBLISHED)
+_SLOTS = _SLOTS.where(_r.limits.is_not(None), _PUBLISHED)
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
 
 

@@ -35,10 +35,10 @@ if TYPE_CHECKING:
 MOST_GROUPS = 1000
 """The most groups that a scheduler looks at in one go. The next look continues after them."""
 
-# Runs with a `ready_at` have given up their slots. A run without a handler keeps none, or a mistake would block a limit for an hour.
+# Runs with a `ready_at` have given up their slots.
 SLOTS = f"""
 select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
-where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)} and unknown_since is null
+where limits is not null and ready_at is distinct from {HELD} and ready_at is null and {state_that(takes_slot)}
 group by 1, 2
 """
 

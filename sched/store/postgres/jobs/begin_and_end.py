@@ -26,6 +26,7 @@ from rota.sched.store.postgres.fragments import (
     array,
     covers,
     deaths,
+    only_alone,
     quoted,
     same_run,
     sparse,
@@ -66,7 +67,7 @@ took as (
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
     extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
     r.policy::text, r.checkpoint::text, r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
-    r.limits is not null
+    r.limits is not null, r.errors -> -1 ->> 'unknown_at'
 )
 select me.id, took.* from me left join took on true
 """
@@ -93,23 +94,28 @@ select {PAST}, clock_timestamp(), 'expired', 'expired: it could not begin within
 from gone returning 1
 """
 
-# The first worker without the handler stores the time. The count restarts when any worker announces the handler.
+# The first worker without the handler stores the time. The count restarts when any worker announces the handler. A run with limits
+# gives up its slot and its message, like a retry.
 UNKNOWN = f"""
 with x as materialized (
-  select r.job_id as id, r.scheduled_for as tick, r.unknown_since as since,
-    (select max(h.seen_at) from rota.handler h where h.name = r.handler) as seen_at
+  select r.job_id as id, r.scheduled_for as tick,
+    case when not {only_alone("r.limits")}
+      then greatest(clock_timestamp() + make_interval(secs => %(pause)s), r.retry_at) end as again,
+    r.unknown_since is not null and greatest(r.unknown_since, (select max(h.seen_at) from rota.handler h where h.name = r.handler))
+      < clock_timestamp() - make_interval(secs => %(after)s) as dies
   from {_REFS} m(id, tick, dispatch)
   join rota.run r on {same_run("m")} and r.dispatch = m.dispatch
   where r.{IDLE}
   for update of r skip locked
 ),
 marked as (
-  update rota.run r set unknown_since = clock_timestamp() from x
-  where {SAME_RUN} and x.since is null
+  update rota.run r set unknown_since = coalesce(r.unknown_since, clock_timestamp()),
+    state = case when x.again is null then r.state else 'retrying' end, dispatch = case when x.again is null then r.dispatch else 0 end,
+    retry_at = coalesce(x.again, r.retry_at), ready_at = coalesce(x.again, r.ready_at)
+  from x where {SAME_RUN} and not x.dies and (r.unknown_since is null or x.again is not null)
 ),
 gone as (
-  delete from rota.run r using x where {SAME_RUN}
-    and greatest(x.since, x.seen_at) < clock_timestamp() - make_interval(secs => %(after)s) and x.since is not null
+  delete from rota.run r using x where {SAME_RUN} and x.dies
   returning r.*, 'unknown handler: no worker of queue ' || r.queue || ' has had handler ' || left(r.handler, 101) || ' for '
     || %(after)s::float8 || ' s' as reason
 ),
@@ -117,8 +123,10 @@ died as (
   insert into rota.dead ({DEAD}, died_at, reason, errors) select {DEAD}, clock_timestamp(), reason, errors from gone
   {DIED_AGAIN}
 )
-select {DEATH} from gone
+select {DEATH}, null from gone
+union all select id::text, {tick("tick")}, null, pg_notify('{WAKE_CHANNEL}', '{SLOT_NOTE}')::text from x where again is not null and not dies
 """
+"""Returns the runs that have died, with the reason, and those that have given up their message, without one."""
 
 # The statements for ends. Each is fenced: it changes only runs that are running under the given fences. It returns their positions in
 # the batch, and the limits of the runs that have given up their slot. `free` is the condition that skips locked runs, or nothing.
@@ -288,9 +296,11 @@ def _refuse(
         key: refused[key]._replace(locked=True) for key, dispatch in refs if _could_begin(refused[key], dispatch)
     }
     unknown = [ref for ref in refs if handlers is not None and _is_unknown(refused[ref[0]], handlers)]
-    rows = (yield Query(UNKNOWN, {**_refs(unknown), "after": unknown_after})) if unknown else []
-    died = deaths(rows)
     pause = pause_without_handler(unknown_after)
+    rows = (yield Query(UNKNOWN, {**_refs(unknown), "after": unknown_after, "pause": pause})) if unknown else []
+    died = deaths(row[:3] for row in rows if row[2])
+    deferred = [RunKey(job_id, at) for job_id, at, reason, _ in rows if not reason]
+    refused |= {key: refused[key]._replace(state="retrying", dispatch=0, locked=False) for key in deferred}
     refused |= {key: refused[key]._replace(seconds=max(pause, refused[key].seconds)) for key, _ in unknown}
     refused |= {death.key: Standing(None) for death in died}
     return Begins(begun, refused, len(expired), died)

@@ -1,0 +1,51 @@
+"""Runs that a worker leaves to newer workers, because it lacks their handler or does not know their arguments."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.model.attempts import End
+from rota.sched.model.limits import SetLimit
+from rota.sched.model.run import entry
+
+if TYPE_CHECKING:
+    from rota.sched.store.conformance.testbed import House
+
+
+def test_deferred_runs_give_up_their_slots_and_messages_and_pass_their_limit_again(house: House) -> None:
+    scheduler, worker = house.join(), house.join("worker")
+    house.run(house.store.limits(SetLimit("queue:mail", running=2)))
+    house.submit(*(house.job() for _ in range(4)))
+    deferred = []
+    for _ in range(2):
+        published = house.claim(scheduler)
+        assert len(published) == 2
+        refused = house.begins(worker, *published, handlers=["other"]).refused
+        assert [standing.dispatch for standing in refused.values()] == [0, 0]
+        deferred += published
+    house.bed.pass_time(61)
+    assert house.begin(worker, *deferred) == []
+    again = house.claim(scheduler)
+    assert (len(again), house.claim(scheduler)) == (2, [])
+    assert [run.attempt for run in house.begin(worker, *again)] == [1, 1]
+
+
+def test_a_limited_run_is_dead_after_an_hour_without_its_handler(house: House) -> None:
+    scheduler, worker = house.join(), house.join("worker")
+    house.run(house.store.limits(SetLimit("queue:mail", running=1)))
+    house.submit()
+    deaths = []
+    for _ in range(3):
+        deaths.append(len(house.begins(worker, *house.claim(scheduler), handlers=["other"]).deaths))
+        house.bed.pass_time(2000)
+    assert deaths == [0, 0, 1]
+
+
+def test_the_next_attempt_learns_since_when_the_arguments_are_unknown(house: House) -> None:
+    scheduler, worker, _, begun = house.started()
+    seen = [begun.unknown_at]
+    for error in (entry(1, "UnknownArgument", "no such argument", unknown_at="1.5"), entry(1, "Snooze", "later")):
+        house.run(house.store.settle([End(begun.key, begun.fence, "snooze", error=error, redispatch=True)]))
+        (begun,) = house.begin(worker, *house.claim(scheduler))
+        seen.append(begun.unknown_at)
+    assert seen == [None, "1.5", None]

@@ -1,0 +1,82 @@
+"""A worker meets a job that newer code has submitted."""
+
+from datetime import timedelta
+from enum import Enum
+from functools import wraps
+from typing import Literal
+
+import pytest
+from pydantic import BaseModel
+from rota import App, Call, Retry
+from rota.testing import Sandbox
+
+
+class Kind(Enum):
+    MAIL = 1
+
+
+class Strict(BaseModel, extra="forbid"):
+    n: int
+
+
+def logged(function):
+    @wraps(function)
+    async def wrapper(*args, **kwargs):
+        return await function(*args, **kwargs)
+
+    return wrapper
+
+
+app = App("shop")
+ONCE = Retry(attempts=1)
+
+
+@app.handler(retry=ONCE)
+def send(invoice: int, kind: Kind = Kind.MAIL, tone: Literal["dry"] = "dry", more: Strict | None = None): ...
+
+
+@app.handler(retry=ONCE)
+@logged
+async def asend(invoice: int): ...
+
+
+@pytest.mark.parametrize(
+    ("handler", "args", "named"),
+    [
+        ("send", {"invoice": 1, "language": "de"}, "no argument 'language'"),
+        ("asend", {"invoice": 1, "language": "de"}, "no argument 'language'"),
+        ("send", {"number": 1}, "no argument 'number'"),
+        ("send", {"invoice": "A-1"}, "send.invoice is 'A-1'"),
+        ("send", {"invoice": 1, "kind": 2}, "send.kind is 2"),
+        ("send", {"invoice": 1, "tone": "warm"}, "send.tone is 'warm'"),
+        ("send", {"invoice": 1, "more": {"n": 1, "m": 2}}, "unknown member 'm'"),
+    ],
+)
+def test_a_run_with_an_unknown_argument_waits_for_an_hour_and_spends_no_attempt(handler, args, named):
+    with Sandbox(app) as sandbox:
+        job = sandbox.client.submit(Call(handler, args, "shop"))
+        *deferred, last = sandbox.advance("2h")
+        assert {(run.outcome, run.attempt) for run in deferred} == {("snooze", 1)}
+        assert timedelta(hours=1) <= last.at - deferred[0].at < timedelta(minutes=62)
+        (dead,) = sandbox.client.get(job.id).dead
+    assert named in dead["reason"]
+    assert dead["reason"].endswith("no worker has accepted it for 3600 s")
+    assert len(dead["errors"]) == 2
+
+
+def test_the_hour_counts_from_the_first_worker_and_again_after_a_redrive():
+    with Sandbox(app) as sandbox:
+        job = sandbox.client.submit(Call("send", {"invoice": 1, "language": "de"}, "shop"))
+        sandbox.client.pause_queue("shop")
+        sandbox.advance("1d")
+        sandbox.client.resume_queue("shop")
+        assert sandbox.advance("59m")[-1].outcome == "snooze"
+        assert sandbox.advance("3m")[-1].outcome == "dead"
+        sandbox.client.redrive(job.id)
+        assert sandbox.advance("59m")[-1].outcome == "snooze"
+
+
+def test_a_run_that_lacks_an_argument_is_dead_at_once():
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit(Call("send", {}, "shop"))
+        assert [run.outcome for run in sandbox.run_due()] == ["dead"]
