@@ -1,13 +1,14 @@
 """Reports the faults of services to the store, which then pauses their limits.
 
-A fault is an error that a `Breaker` counts, or `RetryAfter(limit=True)`. `judge` marks it in the end of its attempt (`End.hold`).
+A fault is an error that a `Breaker` counts, or a `RetryAfter` with `limit`. `judge` marks it in the end of its attempt (`End.hold`).
+A worker without faults reports nothing: the store counts the runs that have ended without a report (`rota.sched.model.circuit`).
 """
 
 from __future__ import annotations
 
 import json
 import logging
-from collections import defaultdict
+from collections import defaultdict, deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -22,48 +23,83 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rota.workers.pipeline")  # users configure this name
 
+_Scope = tuple[str, str | None]
+"""The name of a limit, and one of its keys or None for all."""
+
+
+class Outcomes:
+    """Collects the outcomes of limited runs, and turns their faults into changes of limits. Pure.
+
+    by: who reports, such as "worker 7".
+    """
+
+    def __init__(self, by: str) -> None:
+        self._by = by
+        self._outcomes: defaultdict[_Scope, str] = defaultdict(str)
+        """The outcomes that the store does not know yet: 1 for an error that a breaker counts."""
+        self._errors: dict[_Scope, End] = {}
+        """The latest unreported error that a breaker counts."""
+        self._pauses: dict[_Scope, End] = {}
+        """The unreported fault that asks for the longest pause. Of equal ones, the latest."""
+
+    def record(self, limit: Limit, end: End) -> None:
+        """Notes the end of an attempt. A run that was handed back says nothing about its service."""
+        scope = limit.name, end.hold_key
+        if end.hold:
+            if scope not in self._pauses or end.hold >= (self._pauses[scope].hold or 0):
+                self._pauses[scope] = end
+        elif limit.breaker is None or end.kind == "release":
+            return
+        elif end.hold is not None:
+            self._outcomes[scope] += "1"
+            self._errors[scope] = end
+        elif not limit.breaker.per_key:
+            outcomes = self._outcomes[scope] + "0"
+            self._outcomes[scope] = outcomes if scope in self._errors else outcomes[-limit.breaker.of :]
+
+    def changes(self) -> list[LimitChange]:
+        """Returns the changes for the noted faults, and forgets them. Store them before the ends, which free the slots."""
+        changes: list[LimitChange] = [
+            ReportOutcomes(name, self._outcomes.pop((name, key)), self._by, _why(end), key, again=end.hold_again)
+            for (name, key), end in self._errors.items()
+        ]
+        changes += [
+            PauseLimit(name, end.hold, self._by, _why(end), extend=True, key=key)
+            for (name, key), end in self._pauses.items()
+        ]
+        self._errors, self._pauses = {}, {}
+        return changes
+
+
+def _why(fault: End) -> str:
+    error = json.loads(fault.error or "{}")
+    return f"{error.get('type')}: {error.get('message')}"[:REASON_LIMIT]
+
 
 @dataclass(eq=False)
 class BreakerReports:
-    """Collects the outcomes of a worker's limited runs, and sends them when one is a fault."""
+    """Sends the faults of a worker's limited runs to the store."""
 
     store: Store
     link: AsyncLink
     member: int
 
     def __post_init__(self) -> None:
-        self._outcomes: defaultdict[str, str] = defaultdict(str)
-        """The latest outcomes of each limit with a breaker, which the store does not know yet: 1 for a fault of the service."""
-        self._faults: dict[str, End] = {}
-        """The unreported fault of each limit that asks for the longest pause. Of equal ones, the latest."""
+        self._outcomes = Outcomes(f"worker {self.member}")
+        self._unsent: deque[LimitChange] = deque()
 
     def record(self, limit: Limit, end: End) -> None:
-        """Notes the end of an attempt. A run that was handed back says nothing about its service."""
-        if end.kind == "release":
-            return
-        name = limit.name
-        if limit.breaker is not None:
-            self._outcomes[name] = (self._outcomes[name] + "01"[end.hold is not None])[-limit.breaker.of :]
-        if end.hold is not None and (name not in self._faults or end.hold >= (self._faults[name].hold or 0)):
-            self._faults[name] = end
+        """Notes the end of an attempt."""
+        self._outcomes.record(limit, end)
 
     async def send(self) -> None:
         """Reports the noted faults. Raises Unreachable, and keeps the remaining faults for the next call."""
-        faults, self._faults = self._faults, {}
-        while faults:
-            name, end = next(iter(faults.items()))
+        self._unsent += self._outcomes.changes()
+        while self._unsent:
             try:
-                await self.link.run(self.store.limits(self._change(name, end)))
+                await self.link.run(self.store.limits(self._unsent[0]))
             except Unreachable:
-                self._faults = {**faults, **self._faults}
                 raise
             except RotaError as error:  # another version of the app may have removed the limit
-                log.warning("cannot pause limit %s: %s", name, error)
-            del faults[name]
-
-    def _change(self, name: str, fault: End) -> LimitChange:
-        error, who = json.loads(fault.error or "{}"), f"worker {self.member}"
-        why = f"{error.get('type')}: {error.get('message')}"[:REASON_LIMIT]
-        if fault.hold:
-            return PauseLimit(name, fault.hold, who, why, extend=True)
-        return ReportOutcomes(name, self._outcomes.pop(name, ""), who, why)
+                log.warning("cannot pause limit %s: %s", getattr(self._unsent[0], "name", ""), error)
+            self._unsent.popleft()

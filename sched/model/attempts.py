@@ -111,6 +111,8 @@ class End(NamedTuple):
     hold: the error is the fault of a service, not of the run. The handler's limit pauses for this many seconds, or with 0 its breaker
         decides. The store ignores this.
     waits: the store waits if another transaction has locked the run. Otherwise it may skip the end, so that it holds up no others.
+    hold_key: `hold` applies only to this key of the limit.
+    hold_again: the run has failed several times before, so `hold` may be its own fault.
     """
 
     key: RunKey
@@ -123,6 +125,8 @@ class End(NamedTuple):
     redispatch: bool = False
     hold: float | None = None
     waits: bool = False
+    hold_key: str | None = None
+    hold_again: bool = False
 
 
 class Death(NamedTuple):

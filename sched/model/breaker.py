@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.arguments import check_count, quoted
+from rota.sched.base.arguments import check_count, check_flags, quoted
 from rota.sched.base.durations import rfc3339, seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.model.policy import classes, positive
@@ -40,6 +40,7 @@ class Breaker:
         within: ignores attempts from before a gap of this length.
         pause: the length of the first pause.
         cap: the length of the longest pause.
+        per_key: each key of the limit has a breaker of its own, which pauses only that key.
     """
 
     on: Errors
@@ -48,15 +49,22 @@ class Breaker:
     within: Duration = 60.0
     pause: Duration = 30.0
     cap: Duration = 600.0
+    per_key: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "on", classes(self.on, "Breaker on"))
         check_count(self.of, "Breaker of")
+        check_flags(per_key=self.per_key)
         if isinstance(self.failures, bool) or not isinstance(self.failures, int | float) or not 0 < self.failures <= 1:
             raise UsageError(f"Breaker failures is {quoted(self.failures)}: give a part such as 0.5")
         for name in ("within", "pause", "cap"):
             what = f"Breaker {name}"
             object.__setattr__(self, name, positive(seconds(getattr(self, name), what), what))
+
+    def rules(self) -> dict[str, Any]:
+        """Returns the numbers for the store."""
+        numbers = {name: getattr(self, name) for name in ("failures", "of", "within", "pause", "cap")}
+        return {**numbers, "per_key": True} if self.per_key else numbers
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +77,8 @@ class PauseLimit:
     reason: str | None = None
     extend: bool = False
     """Keep an earlier pause that ends later."""
+    key: str | None = None
+    """Pause or resume only this key."""
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
         if self.seconds == 0:
@@ -88,6 +98,10 @@ class ReportOutcomes:
     outcomes: str
     by: str
     error: str
+    key: str | None = None
+    """The attempts belong to this key, which has a breaker of its own."""
+    again: bool = False
+    """The run of the latest error has failed several times before."""
 
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
         """Opens the breaker if enough attempts have failed, or if one fails while it is half open."""
