@@ -72,11 +72,13 @@ class Turns(NamedTuple):
     take: how many runs of each group.
     states: the new states of limits, if they have changed.
     wait: the time in seconds after which more runs may start.
+    soonest: the time in seconds until a run that is still held has room. Infinite if each of them waits for the end of a run.
     """
 
     take: Mapping[HeldGroup, int]
     states: Mapping[str, Mapping[str, Any]]
     wait: float
+    soonest: float = math.inf
 
 
 @lru_cache(maxsize=10_000)
@@ -261,13 +263,13 @@ def plan(
     for group in left:
         for name, key in _gates(group.limits):
             keys[name].add((group.queue, key))
-    wait = min([AGAIN, *(_wait(gauges, group) for group in left)])
+    soonest = min((_wait(gauges, group) for group in left), default=math.inf)
     for name, gauge in gauges.items():
         gauge.settle(keys[name])
     states = {
         name: gauge.state for name, gauge in gauges.items() if name in limits and gauge.state != limits[name].state
     }
-    return Turns(take, states, max(PACE, wait))
+    return Turns(take, states, max(PACE, min(AGAIN, soonest)), soonest)
 
 
 def _gauges(
