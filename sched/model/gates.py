@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import json
 import re
 from contextlib import suppress
@@ -11,16 +13,64 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base import storable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
 KEY_LIMIT = 60
-"""Only the first characters of a key count, because the store has an index on keys."""
+"""A key of this length or more is stored as its first characters and a digest, because the store has an index on keys."""
+DIGEST = 10
+"""The characters of that digest: the start of the key's SHA-256, in base 64."""
+KEY_JSON = KEY_LIMIT + len('"~"') + DIGEST
+"""The most characters of a stored key as JSON text."""
 GATES_LIMIT = 640
-"""The most characters of a run's limits that the SQL store can index. The longest names and keys fit, unless JSON escapes a key."""
+"""The most characters of a run's limits that the SQL store can index. A limit of each kind fits, with the longest names and keys."""
 JOB = "job:"
 """The prefix of the limit of a single job, which has one run at a time. It comes from the overlap policy."""
 
-_ESCAPED = re.compile(r'[\x00-\x1f"\\]')
+ESCAPED = r'[\x00-\x1f"\\]'
+"""The characters that JSON escapes, as a regular expression of Python and of Postgres."""
+
+_DIGESTED = re.compile(rf"(.{{1,{KEY_LIMIT}}})~[A-Za-z0-9+/]{{{DIGEST}}}")
+
+
+def stored_key(text: str) -> str:
+    """The form in which the store has a key. `stored_key` of the Postgres store does the same in SQL.
+
+    >>> stored_key("acme"), stored_key("x" * 100)[55:]
+    ('acme', 'xxxxx~Cey268i878')
+    """
+    if len(text) < KEY_LIMIT and len(json.dumps(text, ensure_ascii=False)) <= KEY_JSON:
+        return text
+    digest = base64.b64encode(hashlib.sha256(text.encode(errors="surrogatepass")).digest()).decode()
+    return f"{_plain(text[:KEY_LIMIT])}~{digest[:DIGEST]}"
+
+
+def given_key(text: str) -> str:
+    """The stored form of a key that a user gives: the key itself, or its stored form as Rota prints it."""
+    return text if _DIGESTED.fullmatch(text) and _plain(text) == text else stored_key(text)
+
+
+def former_keys(key: str, known: Collection[str]) -> list[str]:
+    """The names in `known` that mean a stored key in the form of version 0.2.0, which kept the first characters of a key."""
+    found = _DIGESTED.fullmatch(key)
+    if found is None:
+        return []
+    start = found[1]
+    names = [name for name in known if _plain(name) == start] if "?" in start else [start]
+    return [name for name in names if name in known and (len(name) == KEY_LIMIT or stored_key(name) == key)]
+
+
+def _plain(text: str) -> str:
+    return re.sub(ESCAPED, "?", text)
+
+
+def place_limits(queue: str, tenant: str | None) -> list[str]:
+    """The names of the limits that users can set for the queue and the tenant of a run."""
+    return [f"queue:{queue}"] if tenant is None else [f"queue:{queue}", f"tenant:{tenant}"]
+
+
+def limit_names(options: Mapping[str, Any]) -> set[str]:
+    """The limits that a handler may have, from its stored options. `covers` of the Postgres store reads the same in SQL."""
+    return {each["limit"]["name"] for each in options.get("declared", [options]) if each.get("limit")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +79,8 @@ class StoredLimit:
 
     name: its name, `queue:NAME` or `tenant:NAME`.
     handlers: the handlers that have it.
-    code: the rules from the code, as `Limit.rules` returns them.
+    code: the rules from the code, as `Limit.rules` returns them. `except` has, for a handler, the queues in which its name means the
+        handler of another app.
     own: the rules that users have set. They override those from the code. `keys` has the rules of single keys.
     state: its pause, and what `admission.py` notes.
     """
@@ -49,11 +100,17 @@ class StoredLimit:
         """The rules for all runs, or for those of one key."""
         if key is None:
             return {**self.code, **self.own}
-        return {**(self.code.get("each") or {}), **self.own.get("keys", {}).get(key, {})}
+        keys = self.own.get("keys", {})
+        rules = dict(self.code.get("each") or {})
+        for name in (*former_keys(key, keys), key):
+            rules |= keys.get(name, {})
+        return rules
 
     def covers(self, queue: str, handler: str, tenant: str | None) -> bool:
         """Whether runs of this kind pass the limit."""
-        return handler in self.handlers or self.name in {f"queue:{queue}", f"tenant:{tenant}"}
+        if handler in self.handlers:
+            return queue not in self.code.get("except", {}).get(handler, ())
+        return self.name in place_limits(queue, tenant)
 
     def key_of(self, tenant: str | None, args: str) -> str:
         """The key of a run, from its tenant or its arguments (JSON text). `gates` of the Postgres store does the same in SQL."""
@@ -62,7 +119,7 @@ class StoredLimit:
             with suppress(ValueError, RecursionError, AttributeError):  # a row may hold anything
                 value = storable.loads(args).get(self.key)
                 text = None if value is None else storable.as_text(value)
-        return (text or "")[:KEY_LIMIT]
+        return stored_key(text or "")
 
     @property
     def useless(self) -> bool:
@@ -76,18 +133,23 @@ def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None
     run: has the columns `job_id`, `queue`, `handler`, `tenant` and `args`.
     alone: the runs of its job must not overlap.
     """
-    found = [
-        [each.name, each.key_of(run.tenant, run.args)]
-        for each in sorted(limits, key=lambda each: (":" in each.name, each.name))
-        if each.covers(run.queue, run.handler, run.tenant)
-    ]
+    mine = [each for each in limits if each.covers(run.queue, run.handler, run.tenant)]
+    found = [_gate(each, run) for each in sorted(mine, key=lambda each: (":" in each.name, each.name))]
     found += [[f"{JOB}{run.job_id}", ""]] if alone else []
     if not found:
         return None
-    text = json.dumps([run.queue, *found], ensure_ascii=False)
-    if len(text) <= GATES_LIMIT:
-        return text
-    return json.dumps([run.queue, *([name, _ESCAPED.sub("_", key)] for name, key in found)], ensure_ascii=False)
+    # Only a handler with several limits can exceed the column, and only if nearly all names have their greatest length.
+    while len(text := _json([run.queue, *found])) > GATES_LIMIT and len(found) > 1 and ":" not in found[1][0]:
+        del found[1]
+    return text
+
+
+def _gate(limit: StoredLimit, run: Any) -> list[str]:
+    return [limit.name, limit.key_of(run.tenant, run.args)]
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)
 
 
 def only_alone(limits: str) -> bool:
@@ -96,9 +158,9 @@ def only_alone(limits: str) -> bool:
 
 
 def outside(limits: Iterable[StoredLimit], run: Any, name: str | None) -> bool:
-    """Whether a published run has to pass its limits again, because limit `name` has changed or another one is new."""
+    """Whether a published run has to pass its limits again, because limit `name` has changed, or another is new or has a new key."""
     return any(
         each.covers(run.queue, run.handler, run.tenant)
-        and (each.name == name or f", [{json.dumps(each.name)}" not in (run.limits or ""))
+        and (each.name == name or _json(_gate(each, run)) not in (run.limits or ""))
         for each in limits
     )

@@ -15,7 +15,8 @@ from rota.sched.base.durations import UNITS, duration_text
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.model.breaker import NEVER, Breaker, PauseLimit, ReportOutcomes
-from rota.sched.model.gates import GATES_LIMIT, JOB, KEY_LIMIT, StoredLimit, gates, only_alone, outside
+from rota.sched.model.gates import GATES_LIMIT, JOB, KEY_LIMIT, StoredLimit, gates, given_key, only_alone, outside
+from rota.sched.model.names import similar
 from rota.sched.model.policy import given
 
 if TYPE_CHECKING:
@@ -160,7 +161,7 @@ class SetLimit:
                 check_count(getattr(self, name), name)
         object.__setattr__(self, "rate", per_second(self.rate, "rate"))
         if self.key is not None:
-            check_text(self.key, "key", KEY_LIMIT)
+            check_text(self.key, "key", MOST)
         elif self.weight is not None:
             raise UsageError("weight is for the turns of a key: give a key, too")
         if not self.rules:
@@ -176,7 +177,8 @@ class SetLimit:
         if old.key is None:
             raise UsageError(f"limit {old.name} has no keys: leave out the key, or give the limit a key in the code")
         keys = dict(old.own.get("keys", {}))
-        keys[self.key] = {**keys.get(self.key, {}), **self.rules}
+        key = given_key(self.key)
+        keys[key] = {**keys.get(key, {}), **self.rules}
         return replace(old, own={**old.own, "keys": keys})
 
 
@@ -190,7 +192,8 @@ class UnsetLimit:
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:  # noqa: ARG002
         if self.key is None:
             return replace(old, own={})
-        keys = {key: rules for key, rules in old.own.get("keys", {}).items() if key != self.key}
+        names = {given_key(self.key), self.key}  # version 0.2.0 stored a key as it was given
+        keys = {key: rules for key, rules in old.own.get("keys", {}).items() if key not in names}
         return replace(
             old, own={**{k: v for k, v in old.own.items() if k != "keys"}, **({"keys": keys} if keys else {})}
         )
@@ -207,7 +210,7 @@ def changed(
     if old is None and isinstance(change, ReportOutcomes):
         return StoredLimit(change.name)  # the limit was removed meanwhile
     if old is None and (change.name.partition(":")[1] == "" or isinstance(change, UnsetLimit)):
-        listed = f"known: {', '.join(sorted(known))}" if known else "there are no limits yet"
+        listed = f"known: {similar(change.name, sorted(known))}" if known else "there are no limits yet"
         raise NotFound(
             f"limit {change.name!r} is unknown ({listed}): a worker announces the limits of its handlers; "
             "queue:NAME and tenant:NAME limit a queue or tenant"
@@ -244,7 +247,8 @@ def rules_text(limit: StoredLimit) -> str:
     parts = [_numbers(rule)]
     if limit.key:
         parts.append(f"by {limit.key}" + (f" (each {text})" if (text := _numbers(each)) else ""))
-    parts += [f"{key}: {_numbers(own)}" for key, own in sorted(limit.own.get("keys", {}).items())]
+    for key, own in sorted(limit.own.get("keys", {}).items()):
+        parts.append(f"{'keys that begin with ' if len(key) == KEY_LIMIT else ''}{key}: {_numbers(own)}")
     if breaker := rule.get("breaker"):
         parts.append(f"breaker pauses for {duration_text(breaker['pause'])}")
     return ", ".join(filter(None, parts))

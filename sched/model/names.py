@@ -99,13 +99,17 @@ def check_queue(name: str, known: dict[str, HandlerRow]) -> None:
 
 def unknown(what: str, name: str, known: Sequence[str]) -> NotFound:
     """Returns the error for a `what` (handler or queue) that no worker has announced. It suggests similar names."""
-    near = get_close_matches(name, known, n=3) or known[:10]
-    more = " and more" if len(known) > len(near) else ""
-    listed = f"known: {', '.join(near)}{more}" if known else f"no {what} is known yet"
+    listed = f"known: {similar(name, known)}" if known else f"no {what} is known yet"
     return NotFound(
         f"{what} {name!r} is unknown ({listed}): check the name, or start a worker that has it; "
         f"workers announce each {what} when they start"
     )
+
+
+def similar(name: str, known: Sequence[str]) -> str:
+    """Lists the known names that are closest to `name`, or else the first ones."""
+    near = get_close_matches(name, known, n=3) or known[:10]
+    return ", ".join(near) + (" and more" if len(known) > len(near) else "")
 
 
 def _full(handler: str, apps: Iterable[str]) -> str:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
+from rota.sched.base.errors import NotFound
 from rota.sched.model.limits import EnforceLimits, SetLimit, announced, changed
 from rota.sched.store.common.admission import COUNTED, Admitting, add_waits, limits_in_use, next_turns
+from rota.sched.store.common.find_limits import find_limits
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -45,8 +47,11 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
         yield from store.withdraw(None)
     else:
         now = yield from store.lock_turns()
-        known = yield from store.known_limits()
-        old, new = known.get(change.name), changed(known, change, now)
+        known = yield from find_limits(store, [change.name])
+        try:
+            old, new = known.get(change.name), changed(known, change, now)
+        except NotFound:  # the error suggests other names
+            old, new = None, changed((yield from store.known_limits()), change, now)
         if new != old:
             yield from store.write_limits({change.name: new})
         if isinstance(change, SetLimit) or new.state.get("until") != (old.state.get("until") if old else None):

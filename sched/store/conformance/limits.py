@@ -11,6 +11,7 @@ from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Resume
+from rota.sched.model.gates import stored_key
 from rota.sched.model.limits import (
     Breaker,
     Each,
@@ -132,7 +133,8 @@ def test_keys_take_turns(house: House) -> None:
 _ODD_KEYS: list[tuple[Any, str]] = [
     *((text, text) for text in ("Łódź", "ŁÓDŹ", "a ", "a", "", "007", "🙂", "a\u00a0b", "a\x7fb", "job:7", '["job:')),
     *((text, text) for text in ("a_b", 'a"b', "a'b", "a\\b", "a\nb", "a\x01b")),
-    ("é🙂" * 40, "é🙂" * 30),
+    ("x" * 59, "x" * 59),
+    *((text, stored_key(text)) for text in ("x" * 60, "é🙂" * 40, "é🙂" * 41, "\x01" * 20, 'a"\\\n' * 2000)),
     (None, ""),
     (True, "true"),
     (-7, "-7"),
@@ -164,6 +166,28 @@ def test_a_rule_for_an_odd_key_applies_to_that_key_alone(house: House) -> None:
     gate.change(SetLimit("stripe", key='a"b', running=3))
     house.submit(*(house.job(args=args_text({"n": key})) for key in ('a"b', "a_b", "A_b") * 4))
     assert Counter(json.loads(run.args)["n"] for run in gate.begin()) == {'a"b': 3, "a_b": 1, "A_b": 1}
+
+
+@pytest.mark.parametrize("start", ["x" * 60, "CORP\\" * 400, "\x01" * 30], ids=["plain", "long", "escaped"])
+def test_keys_that_begin_alike_are_different_keys(house: House, start: str) -> None:
+    gate = _Gate(house, Limit("stripe", key="n", each=Each(running=1)))
+    gate.change(SetLimit("stripe", key=start, running=2))
+    gate.change(SetLimit("stripe", key=f"{start}a", running=3))
+    gate.change(SetLimit("stripe", key=stored_key(f"{start}b"), running=4))
+    gate.change(SetLimit("stripe", key=f"{start}c", running=5))
+    gate.change(UnsetLimit("stripe", key=f"{start}c"))
+    house.submit(*(house.job(args=args_text({"n": start + end})) for end in ("", "a", "b", "c", "A", "a ") * 5))
+    started = Counter(json.loads(run.args)["n"].removeprefix(start) for run in gate.begin())
+    assert started == {"": 2, "a": 3, "b": 4, "c": 1, "A": 1, "a ": 1}
+
+
+def test_an_error_names_only_a_few_of_many_limits(house: House) -> None:
+    gate = _Gate(house)
+    for n in range(12):
+        gate.change(SetLimit(f"tenant:t{n}", running=1))
+    with pytest.raises(NotFound, match="and more") as caught:
+        gate.change(SetLimit("stripe", running=2))
+    assert str(caught.value).count("tenant:t") == 10
 
 
 def test_a_key_with_the_longest_text_passes_limits_with_the_longest_names(house: House) -> None:

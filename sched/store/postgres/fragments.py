@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Death
+from rota.sched.model.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
 from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
-from rota.sched.model.limits import JOB, KEY_LIMIT
 from rota.sched.model.run import KEPT
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
 
@@ -106,19 +106,36 @@ HELD = "timestamptz '9999-12-31 00:00+00'"
 
 
 def covers(run: str) -> str:
-    """SQL that is true if limit `l` applies to a run or job."""
-    return f"({run}.handler = any(l.handlers) or l.name in ('queue:' || {run}.queue, 'tenant:' || {run}.tenant))"
+    """SQL that is true if limit `l` applies to a run or job. The primary keys of `handler` and `limits` find these limits."""
+    declared = (
+        "jsonb_array_elements(coalesce(h.options -> 'declared', jsonb_build_array(h.options))) #>> '{limit,name}'"
+    )
+    return f"""(l.name = any(array(select {declared} from rota.handler h where h.name = {run}.handler)
+        || array['queue:' || {run}.queue, 'tenant:' || {run}.tenant])
+      and (strpos(l.name, ':') > 0
+        or {run}.handler = any(l.handlers) and (l.code -> 'except' -> {run}.handler ? {run}.queue) is not true))"""
+
+
+def stored_key(text: str) -> str:
+    """SQL for the stored form of a key, as `rota.sched.model.gates.stored_key` returns it."""
+    return f"""case when length({text}) < {KEY_LIMIT} and length(to_json({text})::text) <= {KEY_JSON} then {text}
+        else regexp_replace(left({text}, {KEY_LIMIT}), '{ESCAPED}', '?', 'g')
+          || '~' || left(encode(sha256(convert_to({text}, 'UTF8')), 'base64'), {DIGEST}) end"""
+
+
+def key_of(run: str) -> str:
+    """SQL for the key that a run or job has in limit `l`."""
+    return stored_key(f"coalesce(case l.key when 'tenant' then {run}.tenant else {run}.args ->> l.key end, '')")
 
 
 def gates(run: str, job_id: str, alone: str) -> str:
-    """SQL for the limits that a run has to pass, in the form of `rota.sched.model.limits.gates`.
+    """SQL for the limits that a run has to pass, in the form of `rota.sched.model.gates.gates`.
 
     alone: whether the runs of its job must not overlap.
     """
-    key = f"case l.key when 'tenant' then {run}.tenant else {run}.args ->> l.key end"
     return f"""case when {alone} or exists (select from rota.limits) then (
-    select (jsonb_build_array({run}.queue) || jsonb_agg(jsonb_build_array(name, key) order by kind, name))::text from (
-      select l.name, left(coalesce({key}, ''), {KEY_LIMIT}) as key, (strpos(l.name, ':') > 0)::int as kind
+    select (jsonb_build_array({run}.queue) || jsonb_agg(jsonb_build_array(name, key) order by kind, name collate "C"))::text from (
+      select l.name, {key_of(run)} as key, (strpos(l.name, ':') > 0)::int as kind
       from rota.limits l where {covers(run)}
       union all select '{JOB}' || {job_id}, '', 2 where {alone}) g) end"""
 

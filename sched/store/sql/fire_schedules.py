@@ -57,13 +57,13 @@ class FireSchedules(Base):
             cancelled += (yield from self.cancel_runs(job_id, replaced_by(at), now, running=True))[0]
         ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
         rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
-        jobs, limits = {row.id: row for row in rows}, (yield from self.known_limits()).values()
+        jobs, limits = {row.id: row for row in rows}, (yield from self.limits_of(rows))
         new = []
         for fire in ticks.fired:
             job, tick = jobs[fire.job_id], rfc3339(fire.at)
             run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
             run = run._replace(catchup=fire.catchup, missed=fire.missed)
-            mine = gates(limits, run, alone=takes_turns(job.schedule))
+            mine = gates(limits(job), run, alone=takes_turns(job.schedule))
             # Unless it waits, its job has no other live run, so only other limits can hold it. A change lets it pass them later.
             if mine is None or member is None or (only_alone(mine) and not fire.waits):
                 new.append(run._replace(limits=mine))

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from dataclasses import asdict
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.limits import JOB, StoredLimit, gates, outside
+from rota.sched.model.gates import JOB, StoredLimit, gates, limit_names, outside, place_limits
 from rota.sched.model.planning import takes_turns
 from rota.sched.model.states import is_admitted, states_that
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.primary import portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.run import Run
@@ -24,6 +26,9 @@ if TYPE_CHECKING:
 
 _j, _r = t.job.c, t.run.c
 _LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
+_NAMED = _LIMITS.where(t.limit.c.name.in_(sa.bindparam("names", expanding=True)))
+_OPTIONS = sa.select(t.handler.c.name, t.handler.c.options)
+_OPTIONS = _OPTIONS.where(t.handler.c.name.in_(sa.bindparam("names", expanding=True)))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
 _IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
 _IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}', autoescape=True))
@@ -45,6 +50,24 @@ class Limits(Base):
         return {name: StoredLimit(name, **json.loads(rules)) for name, rules in (yield Query(_LIMITS))}
 
     @staticmethod
+    def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+        rows = []
+        for some in portions(names):
+            rows += yield Query(_NAMED, {"names": some})
+        return {name: StoredLimit(name, **json.loads(rules)) for name, rules in rows}
+
+    def limits_of(self, runs: Iterable[Any]) -> Steps[Callable[[Any], list[StoredLimit]]]:
+        """Reads the limits that these runs or jobs may have. Returns a function that gives them for each."""
+        kinds = {(run.queue, run.handler, run.tenant) for run in runs}
+        declared: defaultdict[str, set[str]] = defaultdict(set)
+        for some in portions({handler for _, handler, _ in kinds}):
+            for handler, options in (yield Query(_OPTIONS, {"names": some})):
+                declared[handler] |= limit_names(json.loads(options))
+        names = {(q, handler, tenant): [*declared[handler], *place_limits(q, tenant)] for q, handler, tenant in kinds}
+        known = yield from self.named_limits({name for some in names.values() for name in some})
+        return lambda run: [known[name] for name in names[run.queue, run.handler, run.tenant] if name in known]
+
+    @staticmethod
     def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
         rows = []
         for name, limit in limits.items():
@@ -60,14 +83,14 @@ class Limits(Base):
         # Waits for claims that do not know a new limit yet.
         live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
         yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
-        limits, now = (yield from self.known_limits()), (yield from self.now())
         runs = yield from self.lock_free_runs(_r.state.in_(states_that(is_admitted)), _r.ready_at.is_(None))
-        outside_ = [run for run in runs if outside(limits.values(), run, name)]
+        limits, now = (yield from self.limits_of(runs)), (yield from self.now())
+        outside_ = [run for run in runs if outside(limits(run), run, name)]
         yield from self.write(run.withdrawn(now) for run in outside_ if run.state != "running")
         # Running runs continue, but count from now on.
         counted = [run for run in outside_ if run.state == "running"]
         yield from self.write(
-            run._replace(limits=gates(limits.values(), run, alone=f'["{JOB}' in (run.limits or ""))) for run in counted
+            run._replace(limits=gates(limits(run), run, alone=f'["{JOB}' in (run.limits or ""))) for run in counted
         )
 
     def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
@@ -80,10 +103,10 @@ class Limits(Base):
         """The limits that each run has to pass. `new` has the runs that one-off jobs have just become."""
         if not runs:
             return {}
-        known = (yield from self.known_limits()).values()
+        limits = yield from self.limits_of(runs)
         schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
         alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
         if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
             alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
         own = {run.key for run in runs if run.job_id in ended and f'["{JOB}' in (run.limits or "")}
-        return {run.key: gates(known, run, alone=run.job_id in alone or run.key in own) for run in runs}
+        return {run.key: gates(limits(run), run, alone=run.job_id in alone or run.key in own) for run in runs}

@@ -6,11 +6,12 @@ from abc import abstractmethod
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.store.common.find_job import Finding
+from rota.sched.store.common.find_limits import NamedLimits
 from rota.sched.store.common.limits import Limiting
 
 if TYPE_CHECKING:
     from collections import defaultdict
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Iterable, Sequence
     from datetime import datetime
 
     from rota.sched.base.errors import NotFound, Refused
@@ -19,12 +20,13 @@ if TYPE_CHECKING:
     from rota.sched.model.admission import Turns
     from rota.sched.model.edits import Cancel, Cancelled
     from rota.sched.model.filters import Selection
+    from rota.sched.model.gates import StoredLimit
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.model.run import Run
     from rota.sched.store.transaction import Steps, Transaction
 
 
-class Shared(Finding, Limiting):
+class Shared(Finding, Limiting, NamedLimits):
     """The methods that a part may call on the others, by the file that has it.
 
     `Finding` is in find_job.py, and `Limiting` in limits.py and admission.py.
@@ -104,6 +106,9 @@ class Shared(Finding, Limiting):
     def has_queue(self, name: str) -> Steps[bool]: ...
 
     # limits.py
+
+    @abstractmethod
+    def limits_of(self, runs: Iterable[Any]) -> Steps[Callable[[Any], list[StoredLimit]]]: ...
 
     @abstractmethod
     def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]: ...

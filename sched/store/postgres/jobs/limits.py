@@ -12,11 +12,12 @@ from rota.sched.store.postgres.fragments import (
     alone,
     covers,
     gates,
+    key_of,
 )
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
     from datetime import datetime
 
 
@@ -36,7 +37,7 @@ with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, state = 'running' as runs from rota.run r
   where r.{ALIVE} and r.ready_at is null and exists (
     select from rota.limits l where {covers("r")}
-      and (l.name = %(name)s or strpos(coalesce(r.limits, ''), ', ["' || l.name || '"') = 0))
+      and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
   order by 1, 2 for update skip locked
 )
 update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
@@ -61,6 +62,11 @@ class Limits:
     @staticmethod
     def known_limits() -> Steps[dict[str, StoredLimit]]:
         return {name: StoredLimit(name, *rest) for name, *rest in (yield Query(LIMITS))}
+
+    @staticmethod
+    def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+        rows = yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])
+        return {name: StoredLimit(name, *rest) for name, *rest in rows}
 
     @staticmethod
     def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:

@@ -6,6 +6,7 @@ from abc import abstractmethod
 from typing import TYPE_CHECKING
 
 from rota.sched.store.common.find_job import Finding
+from rota.sched.store.common.find_limits import NamedLimits
 from rota.sched.store.common.limits import Limiting
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
 
 
-class Shared(Finding, Limiting):
+class Shared(Finding, Limiting, NamedLimits):
     """The methods that a part may call on the others, by the file that has it.
 
     `Finding` is in access.py, and `Limiting` in limits.py and admission.py.
