@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 import typer
@@ -24,6 +25,7 @@ HOLD = {
     **IDS,
     "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
+    "tenant": text("All current jobs of a tenant. With --handler, those that have both.", "TENANT"),
 }
 
 
@@ -131,7 +133,7 @@ def _cancelled(done: Cancelled) -> Iterator[str]:
 def pause(**which: Any) -> None:
     """Pause jobs or a queue.
 
-    Nothing new starts until you resume them. Runs that schedulers have already claimed continue.
+    Nothing new starts until you resume them. That includes runs that a limit holds. Runs that RabbitMQ already has continue.
     """
     _hold("pause", **which)
 
@@ -146,38 +148,53 @@ def resume(**which: Any) -> None:
 
 
 def _hold(
-    verb: str, ids: list[str] | None, queue: str | None, handler: str | None, store: str | None, reason: str | None
+    verb: str, ids: list[str] | None, queue: str | None, store: str | None, reason: str | None, **which: str | None
 ) -> None:
-    if sum(bool(each) for each in (ids, queue, handler)) != 1:
-        raise UsageError("give ids, or --queue, or --handler")
+    filters = {name: value for name, value in which.items() if value is not None}
+    if sum(bool(each) for each in (ids, queue, filters)) != 1:
+        raise UsageError("give ids, or --queue, or --handler or --tenant")
     with common.client(store) as client:
         pausing = verb == "pause"
         job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
         if queue is not None:
             _each([f"queue {queue}"], lambda _: _held(whole(queue, reason=reason)))
             return
-        targets = ids or () if handler is None else _jobs_of(client, handler, verb)
+        targets = ids or _jobs_of(client, filters, verb)
         _each(targets, lambda target: _held(job(target, reason=reason)))
 
 
-def _jobs_of(client: Client, handler: str, verb: str) -> Iterator[str]:
-    """Yields the ids of a handler's jobs that can be paused or resumed.
+def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
+    """Yields the ids of the selected jobs that can be paused or resumed. Held runs come last, so a claim hides no job."""
+    from rota.sched.model.held import is_paused, is_untouched  # noqa: PLC0415
 
-    Raises Refused if several apps have the handler, and NotFound if it has no jobs and no worker has ever announced it.
-    """
+    if "handler" in which:
+        _check_handler(client, which["handler"])
+    seen: set[str] = set()
+    resuming = verb == "resume"
+    jobs = (row["id"] for row in client.jobs(**which) if row["paused"] == resuming)
+    runs = (
+        row["job_id"]
+        for state in ("waiting", "held")  # a run waits for a moment whenever it passes its limits again
+        for row in client.runs(**which, state=state)
+        if (state == "held" or is_untouched(row)) and is_paused(row) == resuming
+    )
+    for job_id in chain(jobs, runs):
+        if job_id not in seen:
+            seen.add(job_id)
+            yield job_id
+    if not seen:
+        output.say(f"{' with '.join(f'{name} {value}' for name, value in which.items())} has no job to {verb}")
+
+
+def _check_handler(client: Client, handler: str) -> None:
+    """Raises Refused if several apps have the handler, and NotFound if it has no jobs and no worker has ever announced it."""
     from rota.sched.model.names import find_handler  # noqa: PLC0415
 
     try:
         find_handler(handler, client.run(client.store.handlers()))
     except NotFound:
-        if not list(client.jobs(handler=handler, limit=1)):
+        if not (any(client.jobs(handler=handler, limit=1)) or any(client.runs(handler=handler, limit=1))):
             raise
-    seen = False
-    for row in client.jobs(handler=handler, state="scheduled" if verb == "pause" else "paused"):
-        seen = True
-        yield row["id"]
-    if not seen:
-        output.say(f"handler {handler} has no job to {verb}")
 
 
 def _held(done: PauseResult) -> tuple[dict[str, Any], str]:

@@ -16,6 +16,7 @@ from rota.sched.base.durations import count_text, seconds
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.client.explain import explain
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
+from rota.sched.model.held import is_untouched
 from rota.sched.model.run import seconds_between
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.status import DEGRADED
@@ -235,10 +236,11 @@ async def ask(desk: Desk, query: Query) -> Context:
         raise UsageError(f"there is no action {query.get('do')!r}")
     values: dict[str, Any] = {}
     if action.command == "update":
-        row = (await desk.client.get(query.get("id", ""))).job
+        view = await desk.client.get(query.get("id", ""))
+        row = view.job or next(filter(is_untouched, view.runs), None)
         if row is None:
             raise UsageError("this job has ended, so it cannot be changed")
-        schedule = row["schedule"] if isinstance(row["schedule"], dict) else {}
+        schedule = row["schedule"] if isinstance(row.get("schedule"), dict) else {}
         values = (
             {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
             if schedule
@@ -247,7 +249,7 @@ async def ask(desk: Desk, query: Query) -> Context:
         values |= {
             "queue": row["queue"],
             "args": json.dumps(row["args"], ensure_ascii=False),
-            "version": row["version"],
+            "version": row.get("version"),
         }
         names = {"cron" if "cron" in schedule else "every", "tz", "misfire", "overlap"} if schedule else {"at"}
         inputs = [each for each in action.inputs if each.name in names | {"queue", "args", "reason"}]

@@ -175,7 +175,7 @@ class WriteMethods(Base):
 
     @request
     def pause(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
-        """Pauses a job. Runs that schedulers have already claimed continue.
+        """Pauses a job, with its runs that a limit holds. Runs that the broker already has continue.
 
         Args:
             target: the job's id, a unique prefix of the id, its name or its key.

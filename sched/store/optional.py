@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     import sqlalchemy as sa
+    from rota.sched.model.held import HeldRun
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
@@ -33,6 +34,54 @@ class Notifications(Protocol):
         running runs should stop.
         """
         return
+
+
+class HeldChanges(Protocol):
+    """Changes to runs that limits hold (`sched/store/common/held.py`). Without them, users can only cancel a held run."""
+
+    def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
+        """Locks the runs of a job that are held or have a `ready_at`, and returns their ticks. Waits for their admission."""
+        yield from ()
+        return []
+
+    def unclaim(self, job_id: str, tick: str) -> Steps[None]:
+        """Turns a locked run into a one-off job with the same id, tick and due time."""
+        yield from ()
+
+    def write_held(self, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
+        """Changes locked runs that are held."""
+        yield from ()
+
+    def inherit(self, job_id: str, ticks: Sequence[str]) -> Steps[None]:
+        """Copies the queue, arguments and policy of a locked job to these locked runs."""
+        yield from ()
+
+
+class Declarations(Protocol):
+    """The memory of `rota apply` (`sched/store/common/apply.py`). Without it, an apply starts an ended schedule again."""
+
+    def lock_declarations(self) -> Steps[None]:
+        """Waits for other applies, and keeps them waiting until the end of the transaction."""
+        yield from ()
+
+    def declarations(self, names: Sequence[str]) -> Steps[dict[str, str]]:
+        """The texts that `write_declarations` has stored under these names."""
+        yield from ()
+        return {}
+
+    def write_declarations(self, texts: Mapping[str, str]) -> Steps[None]:
+        """Stores a text under each name, for ever."""
+        yield from ()
+
+    def former_jobs(self, names: Sequence[str]) -> Steps[dict[str, str]]:
+        """The ids of the ended schedules that had these names, as far as the store still knows them."""
+        yield from ()
+        return {}
+
+    def end_schedule(self, job_id: str, why: str) -> Steps[bool]:
+        """Ends a locked schedule, and lets its live runs go on. Returns False if the store can only cancel both together."""
+        yield from ()
+        return False
 
 
 class Events(Protocol):

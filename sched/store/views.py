@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDi
 
 from rota.sched.model.dead import cause_of
 from rota.sched.model.filters import Selection, by_position
+from rota.sched.model.held import is_paused
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -253,6 +254,8 @@ class JobView:
     @property
     def state(self) -> str:
         """The state of its latest live run, or else scheduled, paused, dead, or the last outcome."""
+        if self.runs and all(map(is_paused, self.runs)):
+            return "paused"
         if self.runs:
             return str(next((run["state"] for run in self.runs if run["state"] != "held"), "held"))
         if self.job:

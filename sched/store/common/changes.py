@@ -31,6 +31,7 @@ from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
 from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.common.held import Holding, pause_runs, pause_ticks, resume_ticks, revise_ticks, take_back
 from rota.sched.timing.edit import Amended, Place, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import zone_mark
@@ -86,7 +87,7 @@ class Paused(NamedTuple):
     reason: str | None = None
 
 
-class Changing(Finding, Protocol):
+class Changing(Finding, Holding, Protocol):
     """The statements that a store provides for `carry_out`."""
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
@@ -144,11 +145,33 @@ def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
     name, tick_of_run = edits.split_target(target, change)
     job_id = yield from find_job(store, name, change.sender)
     if isinstance(change, Cancel):
-        return (yield from store.cancel(job_id, tick_of_run, change))
+        return (yield from _cancel(store, job_id, tick_of_run, change))
     row = yield from store.lock_job(job_id, change.sender)
     if row is None:
-        raise NotFound(f"job {job_id} has no future to change: it ran once, ended, or never was; see `rota show`")
+        return (yield from _change_claimed(store, job_id, change))
     return (yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change))
+
+
+def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+    """Tries twice, because another change can turn a held run into a job between the statements for jobs and for runs."""
+    done = yield from store.cancel(job_id, tick, change)
+    if done.nothing and not done.running and tick is None:
+        return (yield from store.cancel(job_id, tick, change))
+    return done
+
+
+def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
+    """Changes a job that has no row, if limits hold its runs. `find_job` has checked the sender's rights."""
+    taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
+    row = yield from store.lock_job(job_id, change.sender)  # another change may have taken the run back
+    if row is not None:
+        result = yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change)
+        if taken:  # claims have passed its due time
+            yield from store.wake(job_id, at_once=True)
+        return result
+    if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):
+        return state
+    raise NotFound(f"job {job_id} has no future to change: it ran once, ended, or never was; see `rota show`")
 
 
 def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult | None]:
@@ -222,8 +245,10 @@ class _Change:
         assert state is not None
         if state.changed:
             yield from self._record(change, "paused" if state.paused else "resumed", version=self.row.version)
+            if self.place.live:
+                yield from (pause_ticks if state.paused else resume_ticks)(self.store, self.id)
             if not state.paused:
-                yield from self.store.wake(self.id, at_once=False)
+                yield from self.store.wake(self.id, at_once=bool(self.place.live))
         return state
 
     # Extra runs.
@@ -271,15 +296,18 @@ class _Change:
         if change.run_now:
             self._check_overlap(new.when)
         plan = self._amended(new)
+        revising = bool(self.place.live) and replace(new, when=old.when) != old
         if plan.settled.fire or plan.settled.skipped:
             yield from self._settle(plan, new.when)
         version += new != old
         yield from self.store.redefine(self.id, self._columns(new, version, plan))
+        if revising:
+            yield from revise_ticks(self.store, self.id, plan.settled.fire)
         run = (yield from self._run_now()) if change.run_now else None
         before, after = edits.differences(old, new)
         more = {"from": before, "to": after} | ({"run": run} if run else {})
         yield from self._record(change, "triggered" if new == old else "changed", version=version, **more)
-        yield from self.store.wake(self.id, at_once=bool(plan.ready or run))
+        yield from self.store.wake(self.id, at_once=bool(plan.ready or run or revising))
         settled = plan.settled
         assert settled.next is not None
         assert settled.due is not None

@@ -24,6 +24,7 @@ from rota.sched.store.postgres.jobs.changes import Changes
 from rota.sched.store.postgres.jobs.claim import Claims
 from rota.sched.store.postgres.jobs.fire_schedules import FireSchedules
 from rota.sched.store.postgres.jobs.handlers import Handlers
+from rota.sched.store.postgres.jobs.held import HeldRuns
 from rota.sched.store.postgres.jobs.limits import Limits
 from rota.sched.store.postgres.jobs.notifications import Listening
 from rota.sched.store.postgres.jobs.redrive import DeadRuns
@@ -50,6 +51,7 @@ T = TypeVar("T")
 class PostgresStore(
     Submits,
     Changes,
+    HeldRuns,
     Claims,
     FireSchedules,
     Limits,

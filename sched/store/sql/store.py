@@ -27,6 +27,7 @@ from rota.sched.store.sql.find_job import FindJob
 from rota.sched.store.sql.fire_schedules import FireSchedules
 from rota.sched.store.sql.forbid_commit import seal
 from rota.sched.store.sql.handlers import Handlers
+from rota.sched.store.sql.held import HeldRuns
 from rota.sched.store.sql.housekeeping import Housekeeping
 from rota.sched.store.sql.limits import Limits
 from rota.sched.store.sql.link import READS, AsyncLink, Link, drive, is_outage, note_writers, translate, translated
@@ -78,6 +79,7 @@ def _asked() -> Steps[set[str]]:
 class SqlStore(
     Submits,
     Changes,
+    HeldRuns,
     FindJob,
     Claims,
     FireSchedules,

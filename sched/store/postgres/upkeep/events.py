@@ -22,7 +22,7 @@ MOST = 1_000_000
 
 _PAUSED, _RESUMED = "new.paused and not old.paused", "old.paused and not new.paused"
 TRIGGERS = {
-    "job.submitted": ("insert", "job", "true"),
+    "job.submitted": ("insert", "job", "new.changes is null"),
     "job.updated": ("update", "job", "new.version <> old.version"),
     "job.paused": ("update", "job", _PAUSED),
     "job.resumed": ("update", "job", _RESUMED),

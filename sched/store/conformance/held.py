@@ -1,0 +1,133 @@
+"""Users' changes reach runs that limits hold."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from rota.sched.base.errors import NotFound, Refused
+from rota.sched.model.edits import Pause, Resume, Trigger, Update
+from rota.sched.model.limits import Limit
+from rota.sched.store.conformance.limits import _ERROR, _Gate
+from rota.sched.timing.schedule import after, every
+
+if TYPE_CHECKING:
+    from rota.sched.model.attempts import Begun
+    from rota.sched.store.conformance.testbed import House
+
+_ME = "me@here"
+
+
+def _behind_one(house: House, **fields: Any) -> tuple[_Gate, Begun, str]:
+    """A run that has the only slot, and the id of a job that has waited for this slot for a minute."""
+    gate = _Gate(house, Limit("bank", running=1))
+    gate.submit(0)
+    (first,) = gate.begin()
+    job = house.job(**fields)
+    house.submit(job)
+    house.bed.pass_time(61)
+    assert gate.claim() == []
+    assert house.shown(job.id).state == "held"
+    return gate, first, job.id
+
+
+@pytest.mark.parametrize(
+    "fields", [{}, {"when": every(60)}, {"when": every(60, overlap="skip", max_runs=1)}], ids=["once", "tick", "last"]
+)
+def test_a_held_run_does_not_start_while_its_job_is_paused(house: House, fields: dict[str, Any]) -> None:
+    gate, first, job = _behind_one(house, **fields)
+    (run,) = house.shown(job).runs
+    assert house.change(job, Pause(_ME, "wait")).changed
+    again = house.change(job, Pause("other"))
+    assert (again.changed, again.by, again.reason) == (False, _ME, "wait")
+    gate.end(first)
+    gate.submit(7)
+    assert gate.keys(1) == ["7"]
+    assert (gate.claim(), house.shown(job).state) == ([], "paused")
+    assert house.change(job, Resume(_ME)).changed
+    (begun,) = gate.begin()
+    assert begun.key == (job, run["scheduled_for"])
+
+
+@pytest.mark.parametrize("fields", [{}, {"when": every(60)}], ids=["once", "tick"])
+def test_a_held_run_starts_with_the_arguments_of_its_latest_update(house: House, fields: dict[str, Any]) -> None:
+    gate, first, job = _behind_one(house, **fields)
+    for n in (8, 9):
+        assert house.change(job, Update(_ME, args={"n": n})).changed
+    assert gate.claim() == []
+    gate.end(first)
+    assert gate.keys(1) == ["9"]
+    assert house.outcomes(job) == ["succeeded"]
+
+
+def test_an_update_gives_a_held_job_another_key_and_queue(house: House) -> None:
+    gate = _Gate(house, Limit("bank", running=1, key="n"))
+    gate.submit(1)
+    (first,) = gate.begin()
+    gate.submit(1)
+    assert gate.claim() == []
+    (held,) = house.find("run", state="held")
+    house.change(held["job_id"], Update(_ME, args={"n": 2}, parts={"queue": "other"}))
+    gate.claim()
+    (run,) = house.shown(held["job_id"]).runs
+    assert (run["limits"], run["scheduled_for"]) == (["other", ["bank", "2"]], held["scheduled_for"])
+    gate.end(first)
+
+
+def test_a_held_job_can_be_moved_and_then_cancelled(house: House) -> None:
+    gate, first, job = _behind_one(house)
+    house.change(job, Update(_ME, when=after("1h")))
+    gate.end(first)
+    assert (gate.claim(), house.shown(job).state) == ([], "scheduled")
+    assert house.cancel(job).job
+    assert house.outcomes(job) == ["cancelled"]
+
+
+def test_a_change_that_does_nothing_leaves_a_held_job_its_turn(house: House) -> None:
+    gate, first, job = _behind_one(house)
+    gate.submit(5)
+    assert not house.change(job, Resume(_ME)).changed
+    with pytest.raises(Refused, match="runs once"):
+        house.change(job, Trigger(_ME))
+    assert not house.change(job, Update(_ME, args={"n": 1})).changed
+    assert gate.claim() == []
+    gate.end(first)
+    assert gate.keys(2) == ["1", "5"]
+
+
+def test_a_held_retry_can_be_paused_but_not_updated(house: House) -> None:
+    gate, first, _ = _behind_one(house, when=after(1))
+    job = first.key.job_id
+    gate.end(first, kind="retry", seconds=30, error=_ERROR)
+    (second,) = gate.begin()
+    house.bed.pass_time(31)
+    assert gate.claim() == []
+    with pytest.raises(NotFound):
+        house.change(job, Update(_ME, args={"n": 9}))
+    assert house.change(job, Pause(_ME)).paused
+    gate.end(second)
+    assert gate.claim() == []
+    house.change(job, Resume(_ME))
+    (retry,) = gate.begin()
+    assert (retry.key, retry.attempt) == (first.key, 2)
+    assert [error["type"] for error in house.shown(job).runs[0]["errors"]] == ["ValueError"]
+
+
+def test_a_retry_that_is_held_during_a_pause_waits_for_the_resume(house: House) -> None:
+    gate, first, job = _behind_one(house, when=every(60))
+    gate.end(first)
+    (tick,) = gate.begin()
+    house.change(job, Pause(_ME))
+    gate.end(tick, kind="retry", seconds=1, error=_ERROR)
+    house.bed.pass_time(2)
+    assert (gate.claim(), house.shown(job).state) == ([], "paused")
+    house.change(job, Resume(_ME))
+    assert [run.key for run in gate.begin()] == [tick.key]
+
+
+def test_an_extra_run_of_a_paused_schedule_passes_its_limit(house: House) -> None:
+    gate, job = _Gate(house, Limit("bank", running=1)), house.job(when=every(60))
+    house.submit(job)
+    house.change(job.id, Pause(_ME))
+    extra = house.change(job.id, Trigger(_ME))
+    assert [run.key for run in gate.begin()] == [extra.key]

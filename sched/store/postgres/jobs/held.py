@@ -1,0 +1,92 @@
+"""Statements for users' changes to held runs (`sched/store/common/held.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from psycopg.types.json import Jsonb
+from rota.sched.model.held import NO_QUEUE
+from rota.sched.store.postgres.fragments import HELD, JOB_TO_RUN, SAME_JOB, SAME_RUN, array, tick
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.model.attempts import Dispatch
+    from rota.sched.model.held import HeldRun
+
+# This waits for an admission that has locked a run, and then leaves the run out. Later admissions skip the runs.
+LOCK_UNPUBLISHED = f"""
+select {tick("scheduled_for")} from rota.run where job_id = %(id)s and ready_at is not null order by scheduled_for for update
+"""
+
+# `changes` is not null, so the row causes no event `job.submitted`.
+UNCLAIM = f"""
+with gone as (delete from rota.run where job_id = %(id)s and scheduled_for = %(tick)s returning *)
+insert into rota.job (id, part, {JOB_TO_RUN}, scheduled_for, next_run_at, created_at, changes)
+select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_at), '[]' from gone
+"""
+
+# A sweep reads the runs from a low watermark on, so the claim of a run that is no longer held counts from here.
+WRITE_HELD = f"""
+update rota.run r set limits = x.limits, errors = x.errors,
+  state = case when x.again then 'waiting' else 'held' end,
+  ready_at = case when x.again then clock_timestamp() else {HELD} end,
+  claimed_at = case when x.again then clock_timestamp() else r.claimed_at end
+from unnest(%(ticks)s::timestamptz[], %(limits)s::text[], %(errors)s::jsonb[], %(again)s::boolean[])
+  x(tick, limits, errors, again)
+where r.job_id = %(id)s and r.scheduled_for = x.tick
+"""
+
+INHERIT = """
+update rota.run r set queue = j.queue, args = j.args, policy = j.policy,
+  expires_at = r.due_at + make_interval(secs => (j.policy ->> 'expires')::float8)
+from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = any(%(ticks)s::timestamptz[])
+"""
+
+# A change that has locked the schedule may be a resume which has not seen the run. The run then only waits for another turn.
+HOLD_PAUSED = f"""
+with stopped as materialized (
+  select x.id, x.tick from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick) cross join lateral (
+    select from rota.job j join rota.run r on {SAME_RUN}
+    where {SAME_JOB} and j.paused_by is not null and j.paused and r.due_at < j.paused_at offset 0) found
+),
+locked as materialized (
+  select id from rota.job where id = any(array(select id from stopped)) and paused for share skip locked
+)
+update rota.run r set state = 'held', ready_at = {HELD}, dispatch = 0,
+  limits = case when x.id in (select id from locked) then jsonb_set(r.limits::jsonb, '{{0}}', '"{NO_QUEUE}"')::text else r.limits end
+from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for")}
+"""
+
+
+class HeldRuns:
+    """Users' changes to held runs."""
+
+    @staticmethod
+    def lock_unpublished(job_id: str) -> Steps[list[str]]:
+        return [at for (at,) in (yield Query(LOCK_UNPUBLISHED, {"id": job_id}))]
+
+    @staticmethod
+    def unclaim(job_id: str, tick: str) -> Steps[None]:
+        yield Query(UNCLAIM, {"id": job_id, "tick": tick})
+
+    @staticmethod
+    def write_held(job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
+        if runs:
+            columns = {"ticks": [run.tick for run in runs], "limits": [run.limits for run in runs]}
+            errors = [None if run.errors is None else Jsonb(run.errors) for run in runs]
+            yield Query(WRITE_HELD, {"id": job_id, **columns, "errors": errors, "again": [run.again for run in runs]})
+
+    @staticmethod
+    def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:
+        yield Query(INHERIT, {"id": job_id, "ticks": array(ticks)})
+
+
+def unless_paused(admitted: Sequence[Dispatch]) -> Steps[list[Dispatch]]:
+    """Holds the admitted runs of paused schedules again, and returns the others. Runs that users started during the pause go on."""
+    if not admitted:
+        return []
+    keys = {"ids": array(run.job_id for run in admitted), "ticks": array(run.scheduled_for for run in admitted)}
+    stopped = {tuple(row) for row in (yield Query(HOLD_PAUSED, keys))}
+    return [run for run in admitted if (run.job_id, run.scheduled_for) not in stopped]

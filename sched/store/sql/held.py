@@ -1,0 +1,83 @@
+"""Statements for users' changes to held runs in the SQL store (`sched/store/common/held.py`)."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.ids import RunKey
+from rota.sched.model.held import NO_QUEUE, with_queue
+from rota.sched.model.job import INHERITED
+from rota.sched.model.run import expiry
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.primary import portions
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.model.held import HeldRun
+    from rota.sched.model.run import Run
+
+_j, _r = t.job.c, t.run.c
+_PAUSED = sa.select(_j.id, _j.paused_at).where(
+    _j.id.in_(sa.bindparam("ids", expanding=True)), _j.paused_by.is_not(None)
+)
+
+
+class HeldRuns(Base):
+    """Users' changes to held runs."""
+
+    def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
+        runs = yield from self.lock_runs(sa.or_(_r.state == "held", _r.ready_at.is_not(None)), job=job_id)
+        return [run.scheduled_for for run in runs]
+
+    def unclaim(self, job_id: str, tick: str) -> Steps[None]:
+        (run,) = (yield from self.runs_of([RunKey(job_id, tick)])).values()
+        yield from self.forget([run.key])
+        row = {
+            **{name: getattr(run, name) for name in INHERITED},
+            **dict.fromkeys(("recurring", "paused", "held"), False),
+            "id": job_id,
+            "scheduled_for": tick,
+            "next_run_at": run.due_at,
+            "created_at": min(run.due_at, str(run.claimed_at)),
+            "version": 1,
+        }
+        yield Query(sa.insert(t.job), [row])
+
+    def write_held(self, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
+        if not runs:
+            return
+        changes, now = {RunKey(job_id, run.tick): run for run in runs}, (yield from self.now())
+        changed = []
+        for key, old in (yield from self.runs_of(changes)).items():
+            _, limits, errors, again = changes[key]
+            run = old._replace(errors=t.json_text(errors))
+            changed.append(run.withdrawn(now)._replace(limits=limits) if again else run.held(limits))
+        yield from self.write(changed)
+
+    def inherit(self, job_id: str, ticks: Sequence[str]) -> Steps[None]:
+        ((queue, args, policy),) = yield Query(sa.select(_j.queue, _j.args, _j.policy).where(_j.id == job_id))
+        runs = (yield from self.runs_of([RunKey(job_id, tick) for tick in ticks])).values()
+        yield from self.write(
+            run._replace(queue=queue, args=args, policy=policy, expires_at=expiry(run.due_at, policy)) for run in runs
+        )
+
+
+def unless_paused(admitted: Sequence[Run]) -> Steps[list[Run]]:
+    """Keeps the admitted runs of paused schedules held, and returns the others. Runs that users started during the pause go on.
+
+    A change that has locked the schedule may be a resume which has not seen the run. The run then only waits for another turn.
+    """
+    since: dict[str, Any] = {}
+    for ids in portions({run.job_id for run in admitted}):
+        since |= dict((yield Query(_PAUSED, {"ids": ids})))
+    stopped = {run.key: run for run in admitted if run.due_at < (since.get(run.job_id) or "")}
+    if stopped:
+        locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"ids": sorted(since)})))
+        sure = [run for run in stopped.values() if run.job_id in locked]
+        yield from Base.write(run.held(with_queue(json.loads(str(run.limits)), NO_QUEUE)) for run in sure)
+    return [run for run in admitted if run.key not in stopped]
