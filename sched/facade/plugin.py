@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -20,9 +20,15 @@ def rota_app() -> App:
 
 
 @pytest.fixture
-def rota_sandbox(rota_app: App) -> Iterator[Sandbox]:
+def rota_sandbox_options() -> dict[str, Any]:
+    """The keyword arguments for the `Sandbox` of `rota_sandbox`. Override this fixture, for example with {"limits": False}."""
+    return {}
+
+
+@pytest.fixture
+def rota_sandbox(rota_app: App, rota_sandbox_options: dict[str, Any]) -> Iterator[Sandbox]:
     """Runs the jobs of your app in the test, without servers (`rota.testing.Sandbox`)."""
     from rota.testing import Sandbox  # noqa: PLC0415 - pytest loads this plugin in every session
 
-    with Sandbox(rota_app) as sandbox:
+    with Sandbox(rota_app, **rota_sandbox_options) as sandbox:
         yield sandbox

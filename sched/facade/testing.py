@@ -12,18 +12,17 @@ A `Sandbox` runs an app's jobs in the test itself, with a store in a temporary f
 
 With pytest, the fixture `rota_sandbox` does the same for the app that your fixture `rota_app` returns.
 
-The store, the retry policies and the context of the handlers are the real ones. Handlers run one after the other, and their
-timeouts do not apply. `datetime.now()` still returns the real time, so handlers should use `ctx.scheduled_for`.
+The store, the retry policies, the limits and the context of the handlers are the real ones. Handlers run one after the other, and
+their timeouts do not apply. `datetime.now()` still returns the real time, so handlers should use `ctx.scheduled_for`.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
+import math
 import signal
 import tempfile
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, contextmanager
 from contextvars import copy_context
@@ -31,41 +30,41 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal
 
-from rota.sched.base.arguments import quoted
+from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import rfc3339, seconds, utc
 from rota.sched.base.errors import RotaError, UsageError
-from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import loads
-from rota.sched.broker.work import Work
 from rota.sched.client.client import Client
 from rota.sched.handlers.app import App
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
-from rota.sched.model.names import HandlerRow
-from rota.sched.model.policy import NO_POLICY, Policy
+from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.sql.store import SqlStore
-from rota.sched.store.values import NewMember
+from rota.sched.store.transaction import Steps, transaction
 from rota.workers import event_loop, failure_log
-from rota.workers.attempt import Attempt, DeliveredRun
+from rota.workers.attempt import Attempt
 from rota.workers.call_handler import Origin
 from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
 from rota.workers.judge_attempt import judge
+from rota.workers.simulated import SimulatedWorker, Trusted
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine, Iterator, Sequence
+    from collections.abc import Coroutine, Iterator
     from contextlib import AbstractContextManager
     from contextvars import Context as Variables
     from typing import Self
 
     import sqlalchemy as sa
     from rota.sched.model.attempts import Begun, Dispatch, End
-    from rota.sched.store.transaction import Transaction
 
 __all__ = ["Ran", "Sandbox"]
 
 ENDLESS = 10_000
 """A call of `run_due` or `advance` fails after this many runs at the same time, because the jobs seem to submit each other."""
+
+_UPKEEP = timedelta(minutes=1)
+"""The shortest time between two rounds of maintenance within a call of `advance`."""
 
 Fault = Literal["killed", "delivered twice"]
 
@@ -90,12 +89,6 @@ class Ran:
     error: BaseException | None = None
 
 
-class _Trust:
-    """A lease that never expires."""
-
-    valid = True
-
-
 @contextmanager
 def _marking_ctrl_c() -> Iterator[None]:
     """Makes Ctrl-C raise Interrupted. It stops the test, while the KeyboardInterrupt of a handler only fails its attempt."""
@@ -110,18 +103,29 @@ def _marking_ctrl_c() -> Iterator[None]:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+@transaction()
+def _next_room(store: SqlStore) -> Steps[datetime | None]:
+    """The next start of a rate or end of a pause that a held run waits for."""
+    now = yield from store.clock()
+    turns = yield from store.turns(now, 1)
+    wait = 0.0 if turns.take else turns.soonest
+    return None if wait == math.inf else now + timedelta(seconds=wait)
+
+
 class Sandbox:
     """Runs the jobs of an app in a test.
 
     Args:
         app: the app whose jobs to run.
         start: the time at the beginning. Default: now.
+        limits: False switches off the limits of the handlers, with their rates and breakers.
     """
 
-    def __init__(self, app: App, start: datetime | None = None) -> None:
+    def __init__(self, app: App, start: datetime | None = None, *, limits: bool = True) -> None:
         if not isinstance(app, App):
             raise UsageError(f"app is {quoted(app)}: give a rota.App")
-        self.app = app
+        check_flags(limits=limits)
+        self.app, self._limits = app, limits
         self.now = datetime.now(UTC) if start is None else utc(start, "start")
         """The time of the store. `advance` moves it."""
         self.runs: list[Ran] = []
@@ -135,10 +139,9 @@ class Sandbox:
         """A client for the sandbox's store, to submit, change, cancel and look at jobs."""
         self._pools = Pools(self._store, 1)
         self._loop = asyncio.Runner()
-        self._scheduler = self._join("scheduler")
-        self._worker = self._join("worker")
-        rows = [HandlerRow(h.name, app.name, h.queue, h.schema) for h in app.handlers.values()]  # without their limits
-        self._do(self._store.announce(rows, sorted({row.queue for row in rows})))
+        self._scheduler = SimulatedScheduler(self.client)
+        self._worker = SimulatedWorker(self.client, app, limits=limits)
+        self._kept_at = self.now
         self._faults: list[Fault] = []
         self._hooks = AsyncExitStack()
         self._in_hooks = copy_context()
@@ -167,7 +170,7 @@ class Sandbox:
     def run_due(self) -> list[Ran]:
         """Runs everything that is due now, and what it submits. Returns the attempts."""
         before = len(self.runs)
-        while dispatches := self._claim():
+        while dispatches := self._scheduler.claim():
             for dispatch in dispatches:
                 self._run(dispatch)
             if len(self.runs) - before > ENDLESS:
@@ -177,15 +180,28 @@ class Sandbox:
         return self.runs[before:]
 
     def advance(self, duration: float | str | timedelta) -> list[Ran]:
-        """Moves the clock, and runs each job when it is due. Returns the attempts."""
+        """Moves the clock, and runs each job when it is due and its limits have room. Returns the attempts."""
         before, end = len(self.runs), self.now + timedelta(seconds=seconds(duration, "duration"))
         self.run_due()
         while (due := self._next_due()) is not None and due <= end:
-            self.now = max(self.now, due)
-            self.run_due()
-        self.now = max(self.now, end)
-        self.run_due()
+            self._move(due)
+        self._move(end)
+        self._keep_up()
         return self.runs[before:]
+
+    def _move(self, to: datetime) -> None:
+        """Moves the clock, and runs what is due then."""
+        if to - self._kept_at >= _UPKEEP:
+            self._keep_up()  # before the jump, because the `expect` of a new schedule counts from its first check
+        self.now = max(self.now, to)
+        self.run_due()
+
+    def _keep_up(self) -> None:
+        """Does what members do now and then."""
+        self._worker.beat()
+        self._worker.announce()
+        self._scheduler.keep_house()
+        self._kept_at = self.now
 
     def _tick(self, _: datetime) -> datetime:
         """The store's clock. It moves a little with each look, so that events keep their order."""
@@ -193,8 +209,9 @@ class Sandbox:
         return self.now
 
     def _next_due(self) -> datetime | None:
-        due = self._do(self._store.next_due())
-        return None if due is None else datetime.fromisoformat(due)
+        """The time when a job is due, or a limit has room. None if all runs that are left wait for a user."""
+        due, room = self.client.run(self._store.next_due()), self.client.run(_next_room(self._store))
+        return min(filter(None, (due and datetime.fromisoformat(due), room)), default=None)
 
     def transaction(self) -> AbstractContextManager[sa.Connection]:
         """A transaction in the database of the sandbox, for the tables of your handlers."""
@@ -212,48 +229,21 @@ class Sandbox:
 
     # The members.
 
-    def _do(self, txn: Transaction[Any]) -> Any:
-        return self.client.run(txn)
-
-    def _join(self, kind: Literal["scheduler", "worker"]) -> int:
-        member: int = self._do(self._store.join(NewMember(kind, "sandbox", 0, "0")))
-        return member
-
-    def _claim(self) -> Sequence[Dispatch]:
-        """The runs that are due."""
-        while True:
-            claimed = self._do(self._store.claim(self._scheduler, (), 500))
-            found = list(claimed.dispatches)
-            if claimed.firing:
-                fired = self._do(self._store.fire(self._scheduler, 500))
-                found += fired.dispatches
-                if not found and (fired.skipped or fired.broken or fired.cancelled):
-                    continue
-            return found
-
-    def _run(self, dispatch: Dispatch) -> None:
+    def _run(self, message: Dispatch) -> None:
+        attempt = self._worker.begin(message)
+        if not isinstance(attempt, Attempt):
+            return
         fault = self._faults.pop(0) if self._faults else None
-        key = RunKey(dispatch.job_id, dispatch.scheduled_for)
-        begin = self._store.begin(self._worker, [(key, dispatch.dispatch)], self.app.handlers)
-        for begun in self._do(begin).begun:
-            attempt = self._attempt(begun, dispatch)
-            at, (value, error) = self.now, self._call(attempt)
-            end = judge(attempt, value, error, 0.5)
-            if fault == "killed":
-                end = self._lose_worker(end)
-            else:
-                self._do(self._store.settle([end._replace(redispatch=True)]))
-            if end.kind == "dead":
-                failure_log.log_death(attempt, end, error)
-            self.runs.append(self._ran(begun, at, "succeeded" if end.kind == "completed" else end.kind, end, error))
+        at, (value, error) = self.now, self._call(attempt)
+        if fault == "killed":
+            end = self._lose_worker(judge(attempt, value, error, 0.5))
+        else:
+            end = self._worker.end(attempt, value, error)
+        if end.kind == "dead":
+            failure_log.log_death(attempt, end, error)
+        self.runs.append(self._ran(attempt.run, at, "succeeded" if end.kind == "completed" else end.kind, end, error))
         if fault == "delivered twice":
-            self._do(begin)
-
-    def _attempt(self, begun: Begun, dispatch: Dispatch) -> Attempt:
-        delivered = DeliveredRun(None, Work(*begun.key, dispatch.dispatch), begun.key, dispatch.queue, 0.0)
-        policy = Policy.from_json(json.loads(begun.policy)) if begun.policy else NO_POLICY
-        handler = self.app.handlers[begun.handler]
-        return Attempt(delivered, begun, handler, time.monotonic(), policy, checkpoint=begun.checkpoint)
+            self._worker.begin(message)
 
     def _call(self, attempt: Attempt) -> tuple[Any, BaseException | None]:
         """Calls a handler with a copy of the context variables of the test and of the worker's hooks."""
@@ -263,7 +253,7 @@ class Sandbox:
         variables = Origin(variables, lambda _, coroutine: self._await(coroutine)).copy()
         try:
             with _marking_ctrl_c():
-                value = variables.run(RunContext(attempt, self._pools, _Trust()).call)  # type: ignore[arg-type]
+                value = variables.run(RunContext(attempt, self._pools, Trusted()).call)  # type: ignore[arg-type]
                 return (self._await(value, variables) if attempt.handler.is_async else value), None
         except Interrupted:
             raise KeyboardInterrupt from None
@@ -278,9 +268,9 @@ class Sandbox:
 
     def _lose_worker(self, end: End) -> End:
         """The worker is gone, and another one takes its place."""
-        self._do(self._store.leave(self._worker))
-        self._do(self._store.sweep(15.0, (), 0.0))
-        self._worker = self._join("worker")
+        self._worker.leave()
+        self._scheduler.sweep()
+        self._worker = SimulatedWorker(self.client, self.app, limits=self._limits)
         return end if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 
     def _ran(self, begun: Begun, at: datetime, outcome: str, end: End, error: BaseException | None) -> Ran:

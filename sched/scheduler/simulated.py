@@ -1,0 +1,83 @@
+"""A scheduler without a process, a broker or a clock of its own. A test calls each of its duties (`rota.testing`)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rota.sched.member.settings import Settings
+from rota.sched.store.values import NewMember
+
+if TYPE_CHECKING:
+    from collections.abc import Coroutine, Sequence
+
+    from rota.sched.client.client import Client
+    from rota.sched.model.attempts import Dispatch
+    from rota.sched.store.transaction import Transaction
+
+T = TypeVar("T")
+
+BATCH = 500
+"""The most runs of one claim."""
+DEFAULTS = Settings()
+"""Simulated members ignore the environment."""
+
+
+@dataclass(frozen=True, slots=True)
+class DirectLink:
+    """An asyncio link that runs transactions on a synchronous client. Its coroutines never wait, so they need no event loop."""
+
+    client: Client
+
+    async def run(self, txn: Transaction[T]) -> T:
+        return self.client.run(txn)
+
+    async def close(self) -> None:
+        """The connection belongs to the client."""
+
+
+def finish(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that awaits only a `DirectLink`."""
+    try:
+        coroutine.send(None)
+    except StopIteration as done:
+        value: T = done.value
+        return value
+    coroutine.close()
+    raise RuntimeError(f"{coroutine} needs an event loop")
+
+
+class SimulatedScheduler:
+    """A scheduler that has joined the store of `client`."""
+
+    def __init__(self, client: Client) -> None:
+        self._run, self._store, self._link = client.run, client.store, DirectLink(client)
+        self.member = self._run(self._store.join(NewMember("scheduler", "sandbox", 0, "0")))
+
+    def claim(self) -> Sequence[Dispatch]:
+        """Returns some runs to publish. Empty if nothing is due."""
+        while True:
+            claimed = self._run(self._store.claim(self.member, (), BATCH))
+            found = list(claimed.dispatches)
+            if claimed.firing:
+                found += self._run(self._store.fire(self.member, BATCH)).dispatches
+            if found or claimed.wait:
+                return found
+
+    def beat(self) -> None:
+        """Sends a heartbeat."""
+        self._run(self._store.beat(self.member, {}))
+
+    def sweep(self) -> None:
+        """Recovers the runs of workers that are gone."""
+        self.beat()
+        self._run(self._store.sweep(DEFAULTS.lease, (), 0.0))
+
+    def keep_house(self) -> None:
+        """Finds overdue schedules, and drops old history and expired keys."""
+        self.beat()
+        finish(self._store.keep_house(self._link, DEFAULTS.history_keep, _drop_no_queue))
+
+
+async def _drop_no_queue(_: Sequence[str]) -> Sequence[str]:
+    return ()

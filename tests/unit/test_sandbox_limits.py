@@ -1,0 +1,167 @@
+"""A sandbox applies limits, rates, breakers and `expect`, and forgets what a store forgets."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import pytest
+from rota import App, Breaker, Context, Each, Limit, NoRetry, RetryAfter, after, every
+from rota.sched.base.errors import UsageError
+from rota.sched.model.limits import PauseLimit
+from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.testing import Sandbox
+
+app = App("pay")
+START = datetime(2030, 1, 1, tzinfo=UTC)
+
+
+@app.handler(limit=Limit("bank", rate="1/h"))
+def transfer(number: int) -> None: ...
+
+
+@app.handler(limit=Limit("imports", key="customer", each=Each(rate="1/m")))
+def load(customer: str) -> None: ...
+
+
+@app.handler(limit=Limit("api", rate="100/s"))
+def fetch() -> None: ...
+
+
+@app.handler(limit=Limit("smtp", running=1, breaker=Breaker(on=(ConnectionError,), of=4, pause="1h", cap="1h")))
+def send(ctx: Context) -> None:
+    if ctx.last_checkpoint is None:
+        ctx.checkpoint("tried")
+        raise ConnectionError("the mail server is away")
+
+
+@app.handler(limit=Limit("crm", running=5))
+def sync(ctx: Context, *, busy: bool) -> None:
+    if busy and ctx.last_checkpoint is None:
+        ctx.checkpoint("tried")
+        raise RetryAfter("2h", limit=True)
+
+
+@app.handler
+def report(*, fails: bool = False) -> None:
+    if fails:
+        raise NoRetry("no data")
+
+
+app.schedule("daily", report.call(), every("1d"))
+
+
+@pytest.fixture
+def rota_app():
+    return app
+
+
+@pytest.fixture
+def rota_sandbox_options():
+    return {"start": START}
+
+
+@pytest.fixture
+def claims(monkeypatch):
+    """Has an item for each time that the sandbox looks for due runs."""
+    seen, claim = [], SimulatedScheduler.claim
+    monkeypatch.setattr(SimulatedScheduler, "claim", lambda self: seen.append(self) or claim(self))
+    return seen
+
+
+def minutes(runs):
+    return [round((run.at - START).total_seconds() / 60) for run in runs]
+
+
+def test_advance_jumps_from_one_start_of_a_rate_to_the_next(rota_sandbox, claims):
+    rota_sandbox.client.submit_many(transfer.call(n) for n in range(5))
+    assert minutes(rota_sandbox.run_due()) == [0]
+    assert minutes(rota_sandbox.advance("30d")) == [60, 120, 180, 240]
+    assert len(claims) < 30
+
+
+def test_a_high_rate_is_reached_and_not_exceeded(rota_sandbox):
+    rota_sandbox.client.submit_many([fetch.call()] * 80)
+    assert 50 <= len(rota_sandbox.advance(0.505)) <= 61
+
+
+def test_each_key_has_its_own_rate(rota_sandbox):
+    rota_sandbox.client.submit_many(load.call(customer) for customer in "aaab")
+    assert minutes(rota_sandbox.advance("1h")) == [0, 0, 1, 2]
+
+
+def test_held_runs_do_not_hide_other_jobs_that_are_due(rota_sandbox, monkeypatch):
+    monkeypatch.setattr("rota.sched.scheduler.simulated.BATCH", 2)
+    rota_sandbox.client.submit_many(transfer.call(n) for n in range(9))
+    rota_sandbox.client.submit(report.call())
+    assert sorted(run.handler for run in rota_sandbox.run_due()) == [report.name, transfer.name]
+
+
+def test_a_breaker_opens_and_lets_the_runs_through_after_its_pause(rota_sandbox):
+    rota_sandbox.client.submit_many([send.call()] * 5)
+    assert [run.outcome for run in rota_sandbox.advance("59m")] == ["snooze"] * 4
+    assert [run.outcome for run in rota_sandbox.advance("1d")].count("succeeded") == 5
+
+
+def test_a_handler_can_pause_its_limit(rota_sandbox):
+    rota_sandbox.client.submit(sync.call(busy=True))
+    rota_sandbox.run_due()
+    rota_sandbox.client.submit(sync.call(busy=False))
+    assert minutes(rota_sandbox.advance("1d")) == [120, 120]
+
+
+def test_advance_ends_although_runs_stay_held_for_ever(rota_sandbox, claims):
+    client = rota_sandbox.client
+    client.run(client.store.limits(PauseLimit("bank", None, "test")))
+    job = client.submit(transfer.call(1))
+    assert rota_sandbox.advance("365d") == []
+    assert client.get(job.id).state == "held"
+    assert len(claims) < 10
+
+
+def test_a_limit_outlives_a_killed_worker(rota_sandbox):
+    rota_sandbox.client.submit(transfer.call(1))
+    rota_sandbox.kill_worker()
+    assert [run.outcome for run in rota_sandbox.advance("1d")] == ["lost", "succeeded"]
+    rota_sandbox.client.submit_many(transfer.call(n) for n in range(2))
+    assert len(rota_sandbox.run_due()) == 1
+
+
+@pytest.mark.parametrize("rota_sandbox_options", [{"limits": False}])
+def test_limits_can_be_switched_off(rota_sandbox):
+    calls = [*(transfer.call(n) for n in range(3)), *[send.call()] * 5, sync.call(busy=True), sync.call(busy=False)]
+    rota_sandbox.client.submit_many(calls)
+    rota_sandbox.kill_worker()
+    assert len(rota_sandbox.run_due()) == len(calls) + 1
+    assert rota_sandbox.client.status().limits == []
+
+
+def test_the_switch_has_to_be_a_flag():
+    with pytest.raises(UsageError, match="limits"):
+        Sandbox(app, limits="no")
+
+
+def test_a_schedule_without_a_success_becomes_overdue(rota_sandbox):
+    client = rota_sandbox.client
+    client.submit(report.call(fails=True), every("1d"), name="broken", expect="26h")
+    client.submit(report.call(), every("1d"), name="fine", expect="26h")
+    rota_sandbox.advance("25h")
+    assert client.explain("broken")[0].code != "overdue"
+    rota_sandbox.advance("2h")
+    assert [client.explain(name)[0].code == "overdue" for name in ("broken", "fine")] == [True, False]
+
+
+def test_keys_and_history_expire(rota_sandbox):
+    client = rota_sandbox.client
+    first = client.submit(report.call(), after("1h"), key="once")
+    rota_sandbox.advance("6d")
+    assert client.submit(report.call(), after("1h"), key="once").id == first.id
+    assert client.explain(first.id)[0].code == "succeeded"
+    rota_sandbox.advance("10d")
+    assert client.explain(first.id)[0].code == "unknown"
+    assert client.submit(report.call(), after("1h"), key="once").id != first.id
+
+
+def test_declared_schedules_run_only_after_apply(rota_sandbox):
+    assert rota_sandbox.advance("2d") == []
+    rota_sandbox.client.apply(app)
+    assert len(rota_sandbox.advance("49h")) == 2
