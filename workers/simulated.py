@@ -11,10 +11,10 @@ from rota.sched.broker.work import Work
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import NO_POLICY, Policy
-from rota.sched.scheduler.simulated import DEFAULTS, DirectLink, finish
+from rota.sched.scheduler.simulated import DEFAULTS
 from rota.sched.store.values import NewMember
 from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.breaker_reports import BreakerReports
+from rota.workers.breaker_reports import Outcomes
 from rota.workers.judge_attempt import judge
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ class SimulatedWorker:
         self.app, self._limits = app, limits
         self.queues = sorted({handler.queue for handler in app.handlers.values()})
         self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
-        self._breakers = BreakerReports(self._store, DirectLink(client), self.member)
+        self._outcomes = Outcomes(f"worker {self.member}")
         self.announce()
         if limits and any(handler.limit for handler in app.handlers.values()):
             self._run(self._store.limits(EnforceLimits()))
@@ -71,12 +71,16 @@ class SimulatedWorker:
         handler = self.app.handlers[run.handler]
         return Attempt(delivered, run, handler, time.monotonic(), policy, checkpoint=run.checkpoint)
 
-    def end(self, attempt: Attempt, value: Any, error: BaseException | None) -> End:
-        """Stores the end of an attempt whose handler has returned `value` or raised `error`. A retry waits in the store."""
-        end = judge(attempt, value, error, 0.5)._replace(redispatch=True)
+    def end(self, attempt: Attempt, value: Any, error: BaseException | None, *, defers: bool = False) -> End:
+        """Stores the end of an attempt whose handler has returned `value` or raised `error`.
+
+        defers: the caller can deliver a message again later, as a broker does. Otherwise each retry waits in the store.
+        """
+        end = judge(attempt, value, error, 0.5)._replace(redispatch=attempt.run.limited or not defers)
         if self._limits and (limit := attempt.handler.limit) is not None:
-            self._breakers.record(limit, end)
-            finish(self._breakers.send())
+            self._outcomes.record(limit, end)
+            for change in self._outcomes.changes():
+                self._run(self._store.limits(change))
         refusal = self._run(self._store.settle([end])).get(end.key)
         if refusal is not None and refusal.fence == end.fence:  # a user has requested a cancel
             end = attempt.end("cancelled", "cancelled while it ran", error=end.error)

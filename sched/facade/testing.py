@@ -63,8 +63,8 @@ __all__ = ["Ran", "Sandbox"]
 ENDLESS = 10_000
 """A call of `run_due` or `advance` fails after this many runs at the same time, because the jobs seem to submit each other."""
 
-_UPKEEP = timedelta(minutes=1)
-"""The shortest time between two rounds of maintenance within a call of `advance`."""
+_UPKEEP = timedelta(hours=1)
+"""The shortest time between two rounds of maintenance, except those at both ends of `advance`."""
 
 Fault = Literal["killed", "delivered twice"]
 
@@ -139,7 +139,8 @@ class Sandbox:
         """A client for the sandbox's store, to submit, change, cancel and look at jobs."""
         self._pools = Pools(self._store, 1)
         self._loop = asyncio.Runner()
-        self._scheduler = SimulatedScheduler(self.client)
+        self._duties = SimulatedScheduler(self.client)
+        self._scheduler = self._duties.member
         self._worker = SimulatedWorker(self.client, app, limits=limits)
         self._kept_at = self.now
         self._faults: list[Fault] = []
@@ -170,7 +171,7 @@ class Sandbox:
     def run_due(self) -> list[Ran]:
         """Runs everything that is due now, and what it submits. Returns the attempts."""
         before = len(self.runs)
-        while dispatches := self._scheduler.claim():
+        while dispatches := self._duties.claim():
             for dispatch in dispatches:
                 self._run(dispatch)
             if len(self.runs) - before > ENDLESS:
@@ -183,6 +184,7 @@ class Sandbox:
         """Moves the clock, and runs each job when it is due and its limits have room. Returns the attempts."""
         before, end = len(self.runs), self.now + timedelta(seconds=seconds(duration, "duration"))
         self.run_due()
+        self._keep_up()  # the `expect` of a new schedule counts from its first check
         while (due := self._next_due()) is not None and due <= end:
             self._move(due)
         self._move(end)
@@ -192,7 +194,7 @@ class Sandbox:
     def _move(self, to: datetime) -> None:
         """Moves the clock, and runs what is due then."""
         if to - self._kept_at >= _UPKEEP:
-            self._keep_up()  # before the jump, because the `expect` of a new schedule counts from its first check
+            self._keep_up()
         self.now = max(self.now, to)
         self.run_due()
 
@@ -200,7 +202,7 @@ class Sandbox:
         """Does what members do now and then."""
         self._worker.beat()
         self._worker.announce()
-        self._scheduler.keep_house()
+        self._duties.keep_house()
         self._kept_at = self.now
 
     def _tick(self, _: datetime) -> datetime:
@@ -211,7 +213,7 @@ class Sandbox:
     def _next_due(self) -> datetime | None:
         """The time when a job is due, or a limit has room. None if all runs that are left wait for a user."""
         due, room = self.client.run(self._store.next_due()), self.client.run(_next_room(self._store))
-        return min(filter(None, (due and datetime.fromisoformat(due), room)), default=None)
+        return min(filter(None, (datetime.fromisoformat(due) if due else None, room)), default=None)
 
     def transaction(self) -> AbstractContextManager[sa.Connection]:
         """A transaction in the database of the sandbox, for the tables of your handlers."""
@@ -269,7 +271,7 @@ class Sandbox:
     def _lose_worker(self, end: End) -> End:
         """The worker is gone, and another one takes its place."""
         self._worker.leave()
-        self._scheduler.sweep()
+        self._duties.sweep()
         self._worker = SimulatedWorker(self.client, self.app, limits=self._limits)
         return end if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 

@@ -24,7 +24,7 @@ DEFAULTS = Settings()
 
 
 @dataclass(frozen=True, slots=True)
-class DirectLink:
+class _DirectLink:
     """An asyncio link that runs transactions on a synchronous client. Its coroutines never wait, so they need no event loop."""
 
     client: Client
@@ -36,8 +36,8 @@ class DirectLink:
         """The connection belongs to the client."""
 
 
-def finish(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine that awaits only a `DirectLink`."""
+def _finish(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that awaits only a `_DirectLink`."""
     try:
         coroutine.send(None)
     except StopIteration as done:
@@ -51,7 +51,7 @@ class SimulatedScheduler:
     """A scheduler that has joined the store of `client`."""
 
     def __init__(self, client: Client) -> None:
-        self._run, self._store, self._link = client.run, client.store, DirectLink(client)
+        self._run, self._store, self._link = client.run, client.store, _DirectLink(client)
         self.member = self._run(self._store.join(NewMember("scheduler", "sandbox", 0, "0")))
 
     def claim(self) -> Sequence[Dispatch]:
@@ -76,7 +76,7 @@ class SimulatedScheduler:
     def keep_house(self) -> None:
         """Finds overdue schedules, and drops old history and expired keys."""
         self.beat()
-        finish(self._store.keep_house(self._link, DEFAULTS.history_keep, _drop_no_queue))
+        _finish(self._store.keep_house(self._link, DEFAULTS.history_keep, _drop_no_queue))
 
 
 async def _drop_no_queue(_: Sequence[str]) -> Sequence[str]:
