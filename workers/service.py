@@ -37,6 +37,7 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
+from rota.sched.store.protocol import Declarations
 from rota.workers import event_loop
 from rota.workers.blocked_loop import WorkerHeartbeat
 from rota.workers.connection_pools import Pools
@@ -127,6 +128,9 @@ class Worker:
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
         """The runs of earlier memberships that ended for want of a connection, until the store knows this."""
+        self._limited = any(handler.limit for handler in app.handlers.values())
+        self._clashes: set[str] = set()
+        """The clashes of names that this worker has logged."""
         self._code = 0
         self.abandoned = False
         """Whether handlers are still running that cannot be stopped."""
@@ -147,8 +151,6 @@ class Worker:
         identity = await self._begin_link.run(self._store.identity())  # fails at once if the store is not usable
         # This also opens the link for ends, before handlers can take all connections that the server or a pooler has left.
         await self.announce(self._end_link)
-        if any(handler.limit for handler in self._app.handlers.values()):
-            await self._begin_link.run(self._store.limits(EnforceLimits()))
         await self._publisher.start(store=identity)
         await self._consumer.subscribe(CONTROL, lambda _: self._cancel_requested.set())
         await self._consumer.start(store=identity)
@@ -171,18 +173,39 @@ class Worker:
         if not self.abandoned:
             await self._pools.close()
 
-    async def announce(self, link: AsyncLink) -> None:
-        """Announces this worker's handlers and queues to the store. Logs handler names that other apps also use."""
-        rows = [HandlerRow(h.name, self._app.name, h.queue, h.schema, h.options) for h in self._app.handlers.values()]
-        for clash in await link.run(self._store.announce(rows, self._queues)):
-            log.warning("%s", clash)
+    async def announce(self, link: AsyncLink, member: int | None = None) -> None:
+        """Announces this worker's handlers, limits and queues to the store. Logs handler names that other apps also use."""
+        store, rows = self._store, self._handler_rows()
+        announce = partial(store.declare, member) if isinstance(store, Declarations) else store.announce
+        for clash in await link.run(announce(rows, self._queues)):
+            if str(clash) not in self._clashes:
+                self._clashes.add(str(clash))
+                log.warning("%s", clash)
 
-    async def _announce_again(self) -> None:
+    async def _declare(self, member: int) -> None:
+        """Announces the handlers as this member, and applies their limits to the runs of claims that raced with that."""
+        await self.announce(self._end_link, member)
+        if self._limited:
+            await self._end_link.run(self._store.limits(EnforceLimits()))
+
+    def _handler_rows(self) -> list[HandlerRow]:
+        return [HandlerRow(h.name, self._app.name, h.queue, h.schema, h.options) for h in self._app.handlers.values()]
+
+    async def _announce_again(self, member: int) -> None:
         """Repeats the announcement, because the store forgets handlers that no worker has announced for a while."""
         try:
-            await self.announce(self._end_link)
+            await self.announce(self._end_link, member)
         except (Unreachable, StoreFault) as error:
             log.warning("cannot announce the handlers: %s", error)
+
+    async def _keep_declared(self, member: int) -> None:
+        """Declares the limits again if a worker of version 0.2.0 has overwritten them."""
+        if self._limited and isinstance(self._store, Declarations):
+            try:
+                if not await self._end_link.run(self._store.is_declared(member, self._handler_rows())):
+                    await self._declare(member)
+            except (Unreachable, StoreFault) as error:
+                log.info("cannot check the limits: %s", error)
 
     async def _broker_up(self) -> None:
         for drift in await self._consumer.declare():
@@ -194,6 +217,7 @@ class Worker:
         """Runs one membership, until the process stops or a scheduler declares the member dead."""
         store, settings = self._store, self._settings
         member, trust = await join(store, self._begin_link, "worker", settings.lease)
+        await self._declare(member)
         await self._pardon()
         self._stats.rejoin()
         log.info("worker %s joined, queues %s", member, ", ".join(self._queues))
@@ -230,7 +254,8 @@ class Worker:
                 Prefetch(self._consumer, pipeline, trust, self._queues, settings).run(),
                 self._compare_often(pipeline),
                 self._watch_handlers(pipeline, stop),
-                every(min(600.0, settings.unknown_after / 3), self._announce_again),
+                every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
+                every(settings.beat, lambda: self._keep_declared(member)),
                 every(min(10.0, settings.longest_hold / 4), lambda: self._guard(pipeline)),
             )
             if stop.is_set():

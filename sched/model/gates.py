@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import storable
+from rota.sched.model.names import DECLARED
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -70,7 +71,7 @@ def place_limits(queue: str, tenant: str | None) -> list[str]:
 
 def limit_names(options: Mapping[str, Any]) -> set[str]:
     """The limits that a handler may have, from its stored options. `covers` of the Postgres store reads the same in SQL."""
-    return {each["limit"]["name"] for each in options.get("declared", [options]) if each.get("limit")}
+    return {each["limit"]["name"] for each in options.get(DECLARED, [options]) if each.get("limit")}
 
 
 @dataclass(frozen=True, slots=True)

@@ -120,12 +120,14 @@ class Limit:
             check_filled(self.key, f"limit {self.name}: key")
         elif self.each is not None:
             raise UsageError(f"limit {self.name} has each, but no key: give key= the name of an argument, or 'tenant'")
+        elif self.breaker is not None and self.breaker.per_key:
+            raise UsageError(
+                f"limit {self.name} has a breaker with per_key, but no key: give key= the name of an argument, or 'tenant'"
+            )
 
     def rules(self) -> dict[str, Any]:
         """Returns the numbers for the store."""
-        breaker = self.breaker and {
-            name: getattr(self.breaker, name) for name in ("failures", "of", "within", "pause", "cap")
-        }
+        breaker = self.breaker and self.breaker.rules()
         each = self.each and given({"running": self.each.running, "rate": self.each.rate})
         return given({"running": self.running, "rate": self.rate, "key": self.key, "each": each, "breaker": breaker})
 
@@ -210,7 +212,8 @@ def changed(
     if old is None and isinstance(change, ReportOutcomes):
         return StoredLimit(change.name)  # the limit was removed meanwhile
     if old is None and (change.name.partition(":")[1] == "" or isinstance(change, UnsetLimit)):
-        listed = f"known: {similar(change.name, sorted(known))}" if known else "there are no limits yet"
+        names = sorted(name for name in known if not name.startswith("key:"))  # those are pauses of single keys
+        listed = f"known: {similar(change.name, names)}" if names else "there are no limits yet"
         raise NotFound(
             f"limit {change.name!r} is unknown ({listed}): a worker announces the limits of its handlers; "
             "queue:NAME and tenant:NAME limit a queue or tenant"
@@ -219,7 +222,10 @@ def changed(
 
 
 def announced(known: Mapping[str, StoredLimit], handlers: Mapping[str, Mapping[str, Any]]) -> dict[str, StoredLimit]:
-    """Returns the limits that change when a worker announces its handlers. `handlers` maps each to its options."""
+    """Returns the limits that change when a worker announces its handlers. `handlers` maps each to its options.
+
+    The last announcement wins. This is for stores that do not know which workers declare a limit (declarations.py).
+    """
     found = dict(known)
     for handler, options in handlers.items():
         mine = dict(options.get("limit") or {})
@@ -250,7 +256,11 @@ def rules_text(limit: StoredLimit) -> str:
     for key, own in sorted(limit.own.get("keys", {}).items()):
         parts.append(f"{'keys that begin with ' if len(key) == KEY_LIMIT else ''}{key}: {_numbers(own)}")
     if breaker := rule.get("breaker"):
-        parts.append(f"breaker pauses for {duration_text(breaker['pause'])}")
+        parts.append(
+            f"breaker pauses {'a key ' if breaker.get('per_key') else ''}for {duration_text(breaker['pause'])}"
+        )
+    if "except" in limit.code and not limit.handlers:
+        parts.append("no handler has this limit")
     return ", ".join(filter(None, parts))
 
 

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 LATELY = timedelta(minutes=30)
 """An app that has announced nothing for this long has no workers left. Workers announce every ten minutes."""
+DECLARED = "declared"
+"""The entry in the stored options of a handler that has the declarations of its limit (declarations.py)."""
 
 
 def split_handler(name: str) -> tuple[str | None, str]:
@@ -53,7 +55,8 @@ def latest(announced: Sequence[Announced], names: Iterable[str] | None) -> dict[
         if rows:
             first, *others = rows
             rivals = sorted(each.app for each in others if each.seen_at > first.seen_at - LATELY)
-            found[given] = HandlerRow(name, first.app, first.queue, first.schema, first.options, rivals, first.queues)
+            options = {option: value for option, value in first.options.items() if option != DECLARED}
+            found[given] = HandlerRow(name, first.app, first.queue, first.schema, options, rivals, first.queues)
     return found
 
 

@@ -19,7 +19,7 @@ A run that has limits is `held` until each of them has room. `fire` then starts 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, runtime_checkable
 
 from rota.sched.store.optional import Events, Notifications, SqlConnections
 
@@ -211,6 +211,22 @@ class Names(Protocol):
         A name is missing from the result if no worker has ever announced it. If several apps have a short name, the result is
         the latest announcement, with the other apps as its `rivals`.
         """
+
+
+@runtime_checkable
+class Declarations(Protocol):
+    """An optional capability: the store knows which workers declare a limit. Without it, the last `announce` decides.
+
+    The limits of all live workers count, and the stricter number of each (`rota.sched.model.declarations`).
+    """
+
+    def declare(
+        self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+    ) -> Transaction[list[Clash]]:
+        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
+
+    def is_declared(self, member: int, handlers: Sequence[HandlerRow]) -> Transaction[bool]:
+        """Whether the store still has the limits that this worker has declared. A worker of version 0.2.0 overwrites them."""
 
 
 class Duties(Protocol):

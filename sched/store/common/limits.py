@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.errors import NotFound
-from rota.sched.model.limits import EnforceLimits, SetLimit, announced, changed
+from rota.sched.model.limits import EnforceLimits, announced, changed
 from rota.sched.store.common.admission import COUNTED, Admitting, add_waits, limits_in_use, next_turns
 from rota.sched.store.common.find_limits import find_limits
+from rota.sched.store.common.regate import Changing, Regating, next_portion, store_limits
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from datetime import datetime
+    from collections.abc import Iterable
 
-    from rota.sched.model.limits import LimitChange, StoredLimit
+    from rota.sched.model.limits import LimitChange
     from rota.sched.model.names import HandlerRow
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
@@ -22,20 +22,8 @@ __all__ = ["COUNTED", "Limiting", "add_waits", "announce_limits", "change_limits
 """Stores of other people import all of these from here."""
 
 
-class Limiting(Admitting, Protocol):
+class Limiting(Admitting, Changing, Protocol):
     """The statements that a store provides for limits."""
-
-    def lock_turns(self) -> Steps[datetime]:
-        """Waits until no other transaction changes limits or starts held runs. Returns the store's time."""
-
-    def write_limits(self, limits: Mapping[str, StoredLimit]) -> Steps[None]:
-        """Stores limits. Deletes those that nothing uses any more."""
-
-    def withdraw(self, name: str | None) -> Steps[None]:
-        """Makes published runs pass their limits again. Those that a worker has begun continue, and count from now on.
-
-        These are the runs of the limit `name`, and those that were published before a limit applied to them.
-        """
 
 
 def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row]]:
@@ -45,6 +33,8 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
     if isinstance(change, EnforceLimits):
         yield from store.lock_turns()
         yield from store.withdraw(None)
+        if isinstance(store, Regating):
+            yield from next_portion(store)
     else:
         now = yield from store.lock_turns()
         known = yield from find_limits(store, [change.name])
@@ -53,14 +43,12 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
         except NotFound:  # the error suggests other names
             old, new = None, changed((yield from store.known_limits()), change, now)
         if new != old:
-            yield from store.write_limits({change.name: new})
-        if isinstance(change, SetLimit) or new.state.get("until") != (old.state.get("until") if old else None):
-            yield from store.withdraw(change.name)
+            yield from store_limits(store, {change.name: old} if old else {}, {change.name: new})
     return []
 
 
 def announce_limits(store: Limiting, handlers: Iterable[HandlerRow]) -> Steps[None]:
-    """Notes the limits of handlers that a worker has announced."""
+    """Notes the limits of handlers that a worker has announced, in a store that does not know which workers declare them."""
     options = {handler.name: handler.options for handler in handlers}
     if announced((yield from store.known_limits()), options):
         yield from store.lock_turns()

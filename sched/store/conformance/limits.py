@@ -409,7 +409,7 @@ def test_a_held_run_says_what_it_waits_for(house: House) -> None:
     (begun,) = gate.begin()
     assert begun.key.job_id == jobs[0].id
     (run,) = house.shown(jobs[2].id).runs
-    assert run["waits"] == {"limit": "stripe", "why": "1 of 1 runs are active", "ahead": 1}
+    assert [run["waits"][name] for name in ("limit", "why", "ahead")] == ["stripe", "1 of 1 runs are active", 1]
     (run,) = house.shown(jobs[0].id).runs
     assert "waits" not in run
 

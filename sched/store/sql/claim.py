@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.ids import NAME, RunKey
 from rota.sched.model.run import Run, claimed, seconds_between
+from rota.sched.store.common.declarations import catch_up
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import Delete, portions
@@ -63,6 +64,7 @@ class Claims(Base):
     @transaction()
     def claim(self, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
         """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Skips the `closed` queues."""
+        regating = yield from catch_up(self)
         yield from self.check_live(member)
         self.closed = closed
         now = yield from self.now()
@@ -84,7 +86,7 @@ class Claims(Base):
         firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
         firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
         later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
-        wait = 0.0 if claims or firing else min(POLL_SECONDS, turns.wait, max(later, 0.02))
+        wait = 0.0 if claims or firing or regating else min(POLL_SECONDS, turns.wait, max(later, 0.02))
         return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing, caps)
 
     @transaction()

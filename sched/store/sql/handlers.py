@@ -5,19 +5,19 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
 from rota.sched.model.run import shifted
-from rota.sched.store.common.limits import announce_limits
+from rota.sched.store.common.declarations import announce_handlers, still_declared
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from rota.sched.base.errors import NotFound
 
@@ -46,6 +46,26 @@ class Handlers(Base):
     @transaction()
     def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
         """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
+        return (yield from self._announce(handlers, queues, None))
+
+    @transaction()
+    def declare(self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
+        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
+        return (yield from self._announce(handlers, queues, [] if member is None else [member]))
+
+    @transaction(reads=True)
+    def is_declared(self, member: int, handlers: Sequence[HandlerRow]) -> Steps[bool]:
+        """Whether the store still has the limits that this worker has declared."""
+        return (yield from still_declared(self, member, handlers))
+
+    def _announce(
+        self, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
+    ) -> Steps[list[Clash]]:
+        yield from announce_handlers(self, handlers, members, lambda rows: self._write_handlers(rows, queues))
+        names = {h.name for h in handlers}
+        return [clash for clash in (yield from self.clashes()) if clash.handler in names]
+
+    def _write_handlers(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
         now = yield from self.now()
         yield from self.add_queues({*queues, *(h.queue for h in handlers)})
         rows = [
@@ -65,9 +85,19 @@ class Handlers(Base):
             if new:
                 yield Query(sa.delete(table).where(sa.tuple_(*table.primary_key).in_(sorted(keys))))
                 yield Query(sa.insert(table), new)
-        yield from announce_limits(self, handlers)
-        names = {h.name for h in handlers}
-        return [clash for clash in (yield from self.clashes()) if clash.handler in names]
+
+    def announced(self, names: Sequence[str] | None) -> Steps[list[Announced]]:
+        return (yield from self._announced("", names))
+
+    @staticmethod
+    def write_options(row: Announced, options: Mapping[str, Any]) -> Steps[None]:
+        mine = (t.handler.c.name == row.name, t.handler.c.app == row.app)
+        yield Query(sa.update(t.handler).where(*mine).values(options=json.dumps(dict(options))))
+
+    @staticmethod
+    def live_workers() -> Steps[list[int]]:
+        m = t.member.c
+        return [member for (member,) in (yield Query(sa.select(m.id).where(m.state == "live", m.kind == "worker")))]
 
     def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
         return latest((yield from self._announced("")), names)
@@ -77,10 +107,11 @@ class Handlers(Base):
         since = shifted((yield from self.now()), -LATELY.total_seconds())
         return clashes((yield from self._announced(since)))
 
-    def _announced(self, since: str) -> Steps[list[Announced]]:
+    def _announced(self, since: str, names: Sequence[str] | None = None) -> Steps[list[Announced]]:
         """The handlers that apps have announced since then, the latest first."""
         queues, h = (yield from self._served(since)), t.handler.c
-        rows = yield Query(sa.select(t.handler).where(h.seen_at > since).order_by(h.seen_at.desc(), h.app))
+        named = [] if names is None else [h.name.in_(names)]
+        rows = yield Query(sa.select(t.handler).where(h.seen_at > since, *named).order_by(h.seen_at.desc(), h.app))
         return [
             Announced(
                 row.name,

@@ -10,8 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.model.gates import JOB, StoredLimit, gates, limit_names, outside, place_limits
+from rota.sched.model.held import PAUSED_PREFIX
+from rota.sched.model.limits import NEVER
 from rota.sched.model.planning import takes_turns
+from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
+from rota.sched.store.common.regate import Progress
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import portions
@@ -21,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.model.run import Run
+    from rota.sched.model.admission import HeldGroup
 
 
 _j, _r = t.job.c, t.run.c
@@ -33,6 +37,10 @@ _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", e
 _IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
 _IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}', autoescape=True))
 """Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
+_HELD = sa.select(*t.RUN).where(_r.state == "held")
+_PASS = t.key_id("pass", "limits")
+"""The row in `key` that has the progress of the pass over the held runs (sched/store/common/regate.py)."""
+_PROGRESS = sa.select(t.key.c.request).where(t.key.c.id == _PASS)
 
 
 class Limits(Base):
@@ -92,6 +100,44 @@ class Limits(Base):
         yield from self.write(
             run._replace(limits=gates(limits(run), run, alone=f'["{JOB}' in (run.limits or ""))) for run in counted
         )
+
+    @staticmethod
+    def regating() -> Steps[Progress | None]:
+        rows = yield Query(_PROGRESS)
+        return Progress(*json.loads(rows[0][0])) if rows else None
+
+    @staticmethod
+    def note_regating(progress: Progress | None) -> Steps[None]:
+        yield Query(sa.delete(t.key).where(t.key.c.id == _PASS))
+        if progress is not None:
+            yield Query(sa.insert(t.key).values(id=_PASS, job_id="", request=json.dumps(progress), until=NEVER))
+
+    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
+        job_id, tick = after or ("", "")
+        later = (_r.ended_at.is_(None), _r.job_id >= job_id, sa.or_(_r.job_id > job_id, _r.scheduled_for > tick))
+        runs = [
+            Run(*row) for row in (yield Query(_HELD.where(*later).order_by(_r.job_id, _r.scheduled_for).limit(most)))
+        ]
+        locked, skipped = yield from self.free_runs_of((yield from self._new_gates(runs)))
+        new, now = (yield from self._new_gates(list(locked.values()))), (yield from self.now())
+        yield from self.write(
+            locked[key].held(mine) if mine else locked[key].withdrawn(now) for key, mine in new.items()
+        )
+        return Progress(runs[-1].key if len(runs) == most else None, bool(skipped))
+
+    def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+        runs = []
+        for group, number in take.items():
+            rows = yield Query(_HELD.where(_r.limits == group.limits).order_by(_r.due_at).limit(number))
+            runs += [Run(*row) for row in rows]
+        new = yield from self._new_gates(runs)
+        return {str(run.limits) for run in runs if run.key in new}
+
+    def _new_gates(self, runs: Sequence[Run]) -> Steps[dict[RunKey, str | None]]:
+        """The gates of those held runs whose own are out of date. A paused run gets its gates when it is resumed."""
+        held = [run for run in runs if run.state == "held" and not str(run.limits).startswith(PAUSED_PREFIX)]
+        new = yield from self.gates_of(held)
+        return {run.key: new[run.key] for run in held if new[run.key] != run.limits}
 
     def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
         """Holds the runs that have limits. Returns the others."""

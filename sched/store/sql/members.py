@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.store.common.declarations import settle_limits, unsettled
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -41,6 +42,8 @@ class Members(Base):
         """Ends a membership. Does nothing if it has ended already."""
         now = yield from self.now()
         yield from self._report(member, now, stats, watermark, state="left", ended_at=now)
+        if (yield from unsettled(self, left=True)):
+            yield from settle_limits(self, left=True)
 
     @staticmethod
     def _report(

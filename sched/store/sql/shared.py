@@ -5,8 +5,8 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.store.common.declarations import Declaring
 from rota.sched.store.common.find_job import Finding
-from rota.sched.store.common.find_limits import NamedLimits
 from rota.sched.store.common.limits import Limiting
 
 if TYPE_CHECKING:
@@ -26,10 +26,10 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps, Transaction
 
 
-class Shared(Finding, Limiting, NamedLimits):
+class Shared(Finding, Limiting, Declaring):
     """The methods that a part may call on the others, by the file that has it.
 
-    `Finding` is in find_job.py, and `Limiting` in limits.py and admission.py.
+    `Finding` is in find_job.py, `Limiting` in limits.py and admission.py, and `Declaring` in handlers.py and limits.py.
     """
 
     # access.py

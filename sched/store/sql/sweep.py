@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.model.run import STEP_SECONDS, seconds_between, shifted
+from rota.sched.store.common.declarations import settle_limits
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -47,6 +48,8 @@ class Sweep(Base):
         )
         scan = scanned is None or bool(recent) or not shifted(now, -after / 4) < scanned <= now
         yield Query(sa.update(t.store).values(swept_at=now, **({"scanned_at": now} if scan else {})))
+        if scan:
+            yield from settle_limits(self)
         return (yield from self._recover(dead, now, empty, after)) if scan else Swept()
 
     def _recover(self, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:

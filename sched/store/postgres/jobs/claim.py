@@ -33,6 +33,7 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook, Walk, share
+from rota.sched.store.postgres.jobs.limits import REGATING
 from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -93,7 +94,7 @@ promised as (
 )
 select now(), extract(epoch from next.at - clock_timestamp())::float8,
   extract(epoch from (select at from schedule) - clock_timestamp())::float8,
-  exists (select from rota.run where ready_at = {HELD}),
+  exists (select from rota.run where ready_at = {HELD}) or exists ({REGATING}),
   exists (
     select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
       and not exists (select from rota.run r where r.job_id = j.id)),

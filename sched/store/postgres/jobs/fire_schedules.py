@@ -17,6 +17,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
+from rota.sched.store.common.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
     HELD,
@@ -124,7 +125,10 @@ class FireSchedules(Shared):
         `claim`.
         """
         me = self.scheduler(member)
+        regating = me.any_held and (yield from catch_up(self))
         admitted = (yield from self.admit(me, limit)) if me.any_held else []
+        if regating:
+            me.any_held, me.turn_at, me.poll_at = True, 0.0, 0.0
         if not me.advancing:
             return Fired(sorted(admitted), [], 0, 0)
         walk = me.schedules.walk()

@@ -5,16 +5,16 @@ Workers announce their handlers at the start and every ten minutes. An app that 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
-from rota.sched.store.common.limits import announce_limits
+from rota.sched.store.common.declarations import announce_handlers, still_declared
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from datetime import timedelta
 
     from rota.sched.base.errors import NotFound
@@ -52,6 +52,27 @@ class Handlers(Shared):
     @transaction()
     def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
         """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
+        return (yield from self._announce(handlers, queues, None))
+
+    @transaction()
+    def declare(self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
+        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
+        return (yield from self._announce(handlers, queues, [] if member is None else [member]))
+
+    @transaction(reads=True)
+    def is_declared(self, member: int, handlers: Sequence[HandlerRow]) -> Steps[bool]:
+        """Whether the store still has the limits that this worker has declared."""
+        return (yield from still_declared(self, member, handlers))
+
+    def _announce(
+        self, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
+    ) -> Steps[list[Clash]]:
+        yield from announce_handlers(self, handlers, members, lambda rows: self._write_handlers(rows, queues))
+        names = {h.name for h in handlers}
+        return [clash for clash in (yield from current_clashes()) if clash.handler in names]
+
+    @staticmethod
+    def _write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
         handlers = sorted(handlers, key=lambda h: (h.name, h.app))
         yield Query(
             "insert into rota.queue (name) select x from unnest(%s::text[]) x order by x on conflict do nothing",
@@ -68,9 +89,23 @@ class Handlers(Shared):
             ],
         )
         yield Query(SERVE, [list(queues), sorted({h.app for h in handlers})])
-        yield from announce_limits(self, handlers)
-        names = {h.name for h in handlers}
-        return [clash for clash in (yield from current_clashes()) if clash.handler in names]
+
+    @staticmethod
+    def announced(names: Sequence[str] | None) -> Steps[list[Announced]]:
+        return (yield from _announced(names))
+
+    @staticmethod
+    def write_options(row: Announced, options: Mapping[str, Any]) -> Steps[None]:
+        yield Query(
+            "update rota.handler set options = %s where name = %s and app = %s",
+            [Jsonb(dict(options)), row.name, row.app],
+        )
+
+    @staticmethod
+    def live_workers() -> Steps[list[int]]:
+        return [
+            member for (member,) in (yield Query("select id from rota.member where state = 'live' and kind = 'worker'"))
+        ]
 
     @staticmethod
     def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:

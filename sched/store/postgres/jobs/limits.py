@@ -5,20 +5,27 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
+from rota.sched.model.held import PAUSED_PREFIX
 from rota.sched.model.limits import StoredLimit
+from rota.sched.store.common.regate import Progress
 from rota.sched.store.postgres.fragments import (
     ALIVE,
+    HELD,
     SAME_RUN,
+    WAKE_CHANNEL,
     alone,
     covers,
     gates,
     key_of,
+    tick,
 )
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Mapping, Sequence
     from datetime import datetime
+
+    from rota.sched.model.admission import HeldGroup
 
 
 LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
@@ -43,6 +50,48 @@ with x as materialized (
 update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
   dispatch = case when x.runs then r.dispatch else 0 end, limits = case when x.runs then {gates("x", "x.id", alone("x"))} end
 from x where {SAME_RUN}
+"""
+
+# The row `turns` has the progress of the pass over the held runs (sched/store/common/regate.py). REQUEST_REGATING needs no lock.
+REGATING = "select told from rota.duty where name = 'turns' and told is not null"
+REQUEST_REGATING = """update rota.duty set told = coalesce(told, '{}') || '{"again": true}' where name = 'turns'"""
+
+_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.limits, r.ready_at"
+_OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
+
+# A paused run gets its gates when it is resumed. A sweep reads the runs from a low watermark on, so the claim of a run that is held no
+# longer counts from here.
+REGATE = f"""
+with portion as materialized (
+  select {_RUN} from rota.run r where (r.job_id, r.scheduled_for) > (%(id)s::uuid, %(tick)s::timestamptz)
+  order by 1, 2 limit %(most)s
+),
+outdated as materialized (
+  select id, tick from portion x where case when ready_at = {HELD} and not starts_with(limits, '{PAUSED_PREFIX}') then {_OUTDATED} end
+),
+locked as materialized (
+  select r.* from outdated x cross join lateral (
+    select {_RUN}, r.due_at from rota.run r
+    where {SAME_RUN} and r.ready_at = {HELD} and not starts_with(r.limits, '{PAUSED_PREFIX}') for update skip locked) r
+),
+renewed as materialized (
+  select id, tick, {gates("x", "x.id", alone("x"))} as limits, clock_timestamp() as at from locked x order by due_at, id
+),
+written as (
+  update rota.run r set limits = x.limits, state = case when x.limits is null then 'waiting' else 'held' end,
+    ready_at = case when x.limits is null then x.at else {HELD} end,
+    claimed_at = case when x.limits is null then x.at else r.claimed_at end
+  from renewed x where {SAME_RUN}
+)
+select (select array[id::text, {tick("tick")}] from portion order by id, tick offset %(most)s - 1),
+  (select count(*) from locked) < (select count(*) from outdated)
+"""
+_FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
+
+OUTDATED = f"""
+select distinct x.limits from unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
+  select {_RUN} from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit g.n) x
+where {_OUTDATED}
 """
 
 
@@ -80,3 +129,24 @@ class Limits:
     def withdraw(name: str | None) -> Steps[None]:
         yield Query(CLAIMS)
         yield Query(WITHDRAW, {"name": name})
+
+    @staticmethod
+    def regating() -> Steps[Progress | None]:
+        rows = yield Query(REGATING)
+        return Progress(**rows[0][0]) if rows else None
+
+    @staticmethod
+    def note_regating(progress: Progress | None) -> Steps[None]:
+        yield Query("update rota.duty set told = %s where name = 'turns'", [progress and Jsonb(progress._asdict())])
+        yield Query(f"notify {WAKE_CHANNEL}")
+
+    @staticmethod
+    def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:
+        job_id, at = after or _FIRST
+        (row,) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
+        return Progress(*row)
+
+    @staticmethod
+    def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+        rows = yield Query(OUTDATED, {"groups": [group.limits for group in take], "numbers": list(take.values())})
+        return {limits for (limits,) in rows}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
+from rota.sched.store.common.declarations import settle_limits, unsettled
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL, tick
 from rota.sched.store.postgres.jobs.shared import Shared
@@ -54,17 +55,19 @@ class Members(Shared):
 
     @transaction()
     def leave(self, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None) -> Steps[None]:
-        """Ends a membership. Other schedulers take over its partitions at once.
+        """Ends a membership. Other schedulers take over its partitions at once, and the limits of other workers count alone.
 
         This waits for a claim or begin of the member that is still open, so nothing commits after it.
         """
-        yield Query("select id from rota.member where id = %s for update", [member])
+        kinds = yield Query("select kind from rota.member where id = %s for update", [member])
         yield Query(
             "update rota.member set state = 'left', ended_at = clock_timestamp(), wakes_at = null, "
             f"stats = coalesce({_WITH_DAY}, stats), watermark = greatest(watermark, coalesce(%s, watermark)) "
             "where id = %s and state = 'live'",
             [None if stats is None else Jsonb(dict(stats)), watermark, member],
         )
+        if kinds and kinds[0][0] == "worker" and (yield from unsettled(self, left=True)):
+            yield from settle_limits(self, left=True)
         yield Query(f"notify {WAKE_CHANNEL}")
 
     @transaction()

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.run import DOUBTS, LOST_MESSAGES, STEP_SECONDS
 from rota.sched.model.states import lose
+from rota.sched.store.common.declarations import unsettled
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     DEAD,
@@ -34,6 +35,8 @@ from rota.sched.store.postgres.fragments import (
     tick,
     with_error,
 )
+from rota.sched.store.postgres.jobs.limits import REQUEST_REGATING
+from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Rows, Steps, transaction
 from rota.sched.store.values import Swept
 
@@ -206,7 +209,7 @@ _MOVES = {
 }
 
 
-class Sweep:
+class Sweep(Shared):
     """Sweeps, and the redispatch of dead-lettered runs."""
 
     @transaction(pinned=True, single=True, again=True)
@@ -228,7 +231,9 @@ class Sweep:
             done[event] = yield Query(_MOVES[event], _named(refs, event))
         if len(found) == PORTION or sum(map(len, done.values())) < len(found):
             yield Query(AGAIN)  # the next sweep takes the rest
-        if dead or any(done.values()):  # other schedulers have new partitions, or runs to publish
+        if limits := (yield from unsettled(self)):  # that takes a transaction, so `fire` does it
+            yield Query(REQUEST_REGATING)
+        if dead or limits or any(done.values()):  # other schedulers have new partitions, or runs to publish
             yield Query(f"notify {WAKE_CHANNEL}")
         died = deaths(done["poison"])
         return Swept.of(dead, {event: len(rows) for event, rows in done.items()}, died)

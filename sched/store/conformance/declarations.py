@@ -1,0 +1,245 @@
+"""Declarations: a limit belongs to the workers that declare it, and a change of it reaches the runs that wait."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from itertools import permutations
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from rota.sched.model.attempts import End
+from rota.sched.model.edits import Pause, Resume
+from rota.sched.model.limits import Breaker, Each, Limit, PauseLimit, SetLimit, UnsetLimit
+from rota.sched.model.names import HandlerRow
+from rota.sched.store.common import regate
+from rota.sched.store.protocol import Declarations
+
+if TYPE_CHECKING:
+    from rota.sched.model.attempts import Begun
+    from rota.sched.model.limits import LimitChange
+    from rota.sched.store.conformance.testbed import House
+
+
+def _row(limit: Limit | None, app: str = "app", queue: str = "mail", handler: str = "send") -> HandlerRow:
+    return HandlerRow(handler, app, queue, {}, {"limit": {"name": limit.name, **limit.rules()}} if limit else {})
+
+
+class _Deploys:
+    """A scheduler, and workers that come and go."""
+
+    def __init__(self, house: House) -> None:
+        if not isinstance(house.store, Declarations):
+            pytest.skip("the store does not know which workers declare a limit")
+        self.house, self.store, self.scheduler = house, house.store, house.join()
+
+    def start(self, limit: Limit | None, **where: str) -> int:
+        """Starts a worker, which announces before and after it joins."""
+        self.declare(None, limit, **where)
+        worker = self.house.join("worker")
+        self.declare(worker, limit, **where)
+        return worker
+
+    def declare(self, worker: int | None, limit: Limit | None, **where: str) -> None:
+        row = _row(limit, **where)
+        self.house.run(self.store.declare(worker, [row], [row.queue]))
+
+    def stop(self, worker: int) -> None:
+        self.house.run(self.house.store.leave(worker))
+
+    def change(self, change: LimitChange) -> None:
+        self.house.run(self.house.store.limits(change))
+
+    def rules(self) -> dict[str, str]:
+        return {row["name"]: row["rules"] for row in self.house.run(self.house.store.limits())}
+
+    def submit(self, *keys: int, **job: Any) -> list[str]:
+        jobs = [self.house.job(args=f'{{"n":{key},"m":0}}', **job) for key in keys]
+        for each in jobs:
+            self.house.submit(each)
+        return [each.id for each in jobs]
+
+    def begin(self, worker: int) -> list[Begun]:
+        dispatches = self.house.claim(self.scheduler)
+        return self.house.begin(worker, *dispatches) if dispatches else []
+
+    def gates(self) -> Counter[str]:
+        """The gates of the held runs."""
+        held = [row for row in self.house.find("run", limit=None) if row["state"] == "held"]
+        return Counter(" ".join(f"{name}={key}" for name, key in row["limits"][1:]) for row in held)
+
+
+@pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
+def test_the_stricter_numbers_count_in_any_order_of_workers(house: House, order: tuple[int, ...]) -> None:
+    fleet, versions = _Deploys(house), [None, Limit("bank", running=2, rate=9), Limit("bank", running=5, rate=3)]
+    workers = {n: fleet.start(versions[n]) for n in order}
+    for n in order:
+        fleet.declare(workers[n], versions[n])
+        assert fleet.rules() == {"bank": "2 running, 3/s"}
+    fleet.stop(workers[1])
+    assert fleet.rules() == {"bank": "5 running, 3/s"}
+    fleet.stop(workers[2])
+    assert fleet.rules() == {}
+
+
+def test_a_limit_goes_when_its_last_worker_is_declared_dead(house: House) -> None:
+    fleet = _Deploys(house)
+    first, second, new = fleet.start(Limit("bank", running=1)), fleet.start(Limit("bank", running=1)), fleet.start(None)
+    fleet.submit(1, 2, 3)
+    house.lose(fleet.scheduler, first)
+    assert len(fleet.begin(new)) == 1
+    house.lose(fleet.scheduler, second)
+    assert len(fleet.begin(new)) == 2
+    assert fleet.rules() == {}
+
+
+def test_without_workers_the_last_declaration_stays(house: House) -> None:
+    fleet = _Deploys(house)
+    for worker in [fleet.start(Limit("bank", running=n)) for n in (1, 2)]:
+        fleet.stop(worker)
+    house.bed.pass_time(86_400)
+    house.recover(fleet.scheduler)
+    fleet.submit(1, 2, 3)
+    assert (len(house.claim(fleet.scheduler)), fleet.rules()) == (2, {"bank": "2 running"})
+    fleet.declare(None, Limit("bank", running=3))
+    assert fleet.rules() == {"bank": "3 running"}
+
+
+def test_a_handler_that_left_the_code_does_not_keep_old_numbers(house: House) -> None:
+    fleet = _Deploys(house)
+    old, _ = fleet.start(Limit("bank", running=1), handler="gone"), fleet.start(Limit("bank", running=9))
+    assert fleet.rules() == {"bank": "1 running"}
+    fleet.stop(old)
+    assert fleet.rules() == {"bank": "9 running"}
+
+
+def test_a_worker_that_announces_without_its_id_counts_while_it_lives(house: House) -> None:
+    fleet, old = _Deploys(house), house.join("worker")
+    house.run(house.store.announce([_row(Limit("bank", running=1))], ["mail"]))
+    fleet.start(Limit("bank", running=5))
+    assert fleet.rules() == {"bank": "1 running"}
+    fleet.stop(old)
+    assert fleet.rules() == {"bank": "5 running"}
+    house.run(house.store.announce([_row(None)], ["mail"]))
+    assert fleet.rules() == {"bank": "5 running"}
+    assert house.run(house.store.handlers(["send"]))["send"].options == {}
+
+
+def test_a_breaker_and_the_numbers_of_each_key_survive_a_version_without_them(house: House) -> None:
+    fleet = _Deploys(house)
+    fleet.start(Limit("bank", key="n", each=Each(running=2), breaker=Breaker(on=(OSError,), pause="1m")))
+    fleet.start(Limit("bank", key="n", each=Each(running=3), breaker=Breaker(on=(OSError,), pause="5s")))
+    fleet.start(Limit("bank", running=9))
+    assert fleet.rules() == {"bank": "9 running, by n (each 2 running), breaker pauses for 1m"}
+
+
+@pytest.mark.parametrize("crm_first", [True, False])
+def test_a_limit_leaves_the_namesake_of_another_app_alone(house: House, *, crm_first: bool) -> None:
+    fleet = _Deploys(house)
+    apps = [(Limit("bank", running=1), "app", "mail"), (None, "crm", "crm")]
+    worker, _ = (fleet.start(limit, app=app, queue=queue) for limit, app, queue in apps[:: -1 if crm_first else 1])
+    fleet.submit(1, 2, 3)
+    others = fleet.submit(1, 2, 3, queue="crm")
+    assert Counter(run.key.job_id in others for run in fleet.begin(worker)) == {True: 3, False: 1}
+
+
+def test_apps_that_name_the_same_limit_share_it(house: House) -> None:
+    fleet = _Deploys(house)
+    fleet.start(Limit("bank", running=3))
+    worker = fleet.start(Limit("bank", running=4), app="crm", queue="crm")
+    fleet.submit(1, 2, 3)
+    fleet.submit(1, 2, 3, queue="crm")
+    assert len(fleet.begin(worker)) == 3
+
+
+def test_a_renamed_app_takes_over_its_queue(house: House) -> None:
+    fleet = _Deploys(house)
+    old, new = fleet.start(Limit("bank", running=1)), fleet.start(None, app="renamed")
+    fleet.submit(1, 2, 3)
+    assert len(fleet.begin(new)) == 1
+    fleet.stop(old)
+    assert len(fleet.begin(new)) == 2
+
+
+def test_old_and_new_runs_fare_alike_in_the_rename_of_a_paused_limit(house: House) -> None:
+    fleet = _Deploys(house)
+    old = fleet.start(Limit("bank", running=5))
+    fleet.change(PauseLimit("bank", None, "me"))
+    fleet.submit(1)
+    assert fleet.begin(old) == []
+    new = fleet.start(Limit("bank-eu", running=5))
+    fleet.submit(2)
+    assert (fleet.begin(new), fleet.gates()) == ([], {"bank= bank-eu=": 2})
+    fleet.stop(old)
+    assert len(fleet.begin(new)) == 2
+    assert fleet.rules() == {"bank": "no handler has this limit", "bank-eu": "5 running"}
+
+
+def test_a_new_key_counts_at_once_for_held_and_running_runs(house: House) -> None:
+    fleet = _Deploys(house)
+    old = fleet.start(Limit("bank", key="m", each=Each(running=1)))
+    fleet.submit(1, 1, 2, 3)
+    assert [json.loads(run.args)["n"] for run in fleet.begin(old)] == [1]
+    new = fleet.start(Limit("bank", key="n", each=Each(running=1)))
+    assert fleet.begin(new) == [], "all have the same old key"
+    fleet.stop(old)
+    assert sorted(json.loads(run.args)["n"] for run in fleet.begin(new)) == [2, 3]
+
+
+def test_stricter_numbers_take_back_published_runs(house: House) -> None:
+    fleet = _Deploys(house)
+    fleet.start(Limit("bank", running=3))
+    fleet.submit(1, 2, 3)
+    published = house.claim(fleet.scheduler)
+    worker = fleet.start(Limit("bank", running=2))
+    assert house.begin(worker, *published) == []
+    fleet.change(SetLimit("bank", running=3))
+    published = house.claim(fleet.scheduler)
+    fleet.change(UnsetLimit("bank"))
+    assert (len(published), house.begin(worker, *published), len(fleet.begin(worker))) == (3, [], 2)
+
+
+@pytest.mark.parametrize("portion", [1000])
+def test_a_new_limit_costs_held_runs_neither_a_start_nor_their_order(
+    house: House, monkeypatch: pytest.MonkeyPatch, portion: int
+) -> None:
+    monkeypatch.setattr(regate, "PORTION", portion)
+    fleet = _Deploys(house)
+    worker, jobs, started = fleet.start(Limit("bank", rate="1/h")), fleet.submit(*range(7)), []
+    for n in range(7):
+        (begun,) = fleet.begin(worker)
+        assert house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")])) == {}
+        started.append(begun.key.job_id)
+        house.bed.pass_time(3600)
+        fleet.change(UnsetLimit("queue:mail") if n % 2 else SetLimit("queue:mail", running=1000))
+    assert started == jobs
+
+
+def test_schedulers_renew_the_gates_of_more_runs_than_one_portion(
+    house: House, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(regate, "PORTION", 2)
+    fleet = _Deploys(house)
+    old = fleet.start(Limit("bank"))
+    fleet.change(PauseLimit("bank", None, "me"))
+    fleet.submit(*range(7), tenant="acme")
+    assert fleet.begin(old) == []
+    fleet.change(SetLimit("tenant:acme", running=9))
+    assert fleet.gates() == {"bank=": 5, "bank= tenant:acme=": 2}
+    assert (fleet.begin(old), fleet.gates()) == ([], {"bank= tenant:acme=": 7})
+    fleet.change(UnsetLimit("tenant:acme"))
+    fleet.stop(old)
+    assert len(fleet.begin(fleet.start(None))) == 7
+
+
+def test_a_paused_job_stays_paused_when_its_limit_goes(house: House) -> None:
+    fleet = _Deploys(house)
+    old = fleet.start(Limit("bank", running=1))
+    _, paused = fleet.submit(1, 2)
+    assert len(fleet.begin(old)) == 1
+    house.change(paused, Pause("me"))
+    new = fleet.start(None)
+    fleet.stop(old)
+    assert fleet.begin(new) == []
+    house.change(paused, Resume("me"))
+    assert [run.key.job_id for run in fleet.begin(new)] == [paused]
