@@ -17,7 +17,11 @@ if TYPE_CHECKING:
 
     from rota.sched.client.apply import Applied
 
-MARKS = {"added": "+", "changed": "~", "removed": "-", "left": " "}
+MARKS = {"added": "+", "changed": "~", "removed": "-", "left": " ", "ended": "-"}
+NOTES = {
+    "left": " is no longer in the code: --prune cancels it",
+    "ended": ": ended, because its `end` has passed or it has made its `max_runs` runs",
+}
 
 
 @command(
@@ -41,7 +45,8 @@ def apply(
     """Store the schedules that an app declares with `app.schedule`.
 
     Prints what differs from the store, and asks before it changes anything if you run it in a terminal. It never touches schedules of
-    other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at once.
+    other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at once. It changes all
+    schedules or none, never undoes a pause, and does not restart a schedule that has ended.
     """
     from rota.sched.handlers.load_app import load_app  # noqa: PLC0415 - keeps `rota --help` fast
 
@@ -59,10 +64,10 @@ def apply(
 
 
 def _lines(each: Applied) -> Iterator[str]:
-    more = " is no longer in the code: --prune cancels it" if each.what == "left" else f": {each.what}"
+    more = NOTES.get(each.what, f": {each.what}")
     yield f"{MARKS[each.what]} {each.name}{more}"
     for name, value in each.after.items():
-        before = f"{_brief(each.before.get(name))} -> " if each.what == "changed" else ""
+        before = f"{_brief(each.before.get(name))} -> " if each.what != "added" else ""
         yield f"    {name}: {before}{_brief(value)}"
 
 

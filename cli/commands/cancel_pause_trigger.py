@@ -13,12 +13,13 @@ from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, STORE, count, flag, 
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.model.edits import PauseResult
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from rota.sched.client.client import Client
-    from rota.sched.model.edits import Cancelled, PauseResult
+    from rota.sched.model.edits import Cancelled
 
 IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON, **STORE}
 HOLD = {
@@ -159,8 +160,16 @@ def _hold(
         if queue is not None:
             _each([f"queue {queue}"], lambda _: _held(whole(queue, reason=reason)))
             return
-        targets = ids or _jobs_of(client, filters, verb)
-        _each(targets, lambda target: _held(job(target, reason=reason)))
+
+        def one(target: str) -> tuple[dict[str, Any], str]:
+            try:
+                return _held(job(target, reason=reason))
+            except NotFound:
+                if ids:
+                    raise
+                return asdict(PauseResult(target, paused=False, changed=False)), "has started or ended meanwhile"
+
+        _each(ids or _jobs_of(client, filters, verb), one)
 
 
 def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:

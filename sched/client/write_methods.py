@@ -233,7 +233,8 @@ class WriteMethods(Base):
     def apply(self, app: App, *, prune: bool = False, dry_run: bool = False) -> Plan[list[Applied]]:
         """Stores the schedules that an app declares with `app.schedule`, as `rota apply` does.
 
-        Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`.
+        Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`. It
+        changes all schedules or none, never undoes a pause, and does not restart a schedule that has ended.
 
         Args:
             app: the app.

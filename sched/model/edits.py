@@ -183,6 +183,7 @@ class Update(Change[Edited]):
     args: new arguments.
     version: the version of the job that this change was written for. None accepts any version.
     run_now: also start an extra run now.
+    checked: the handler's own code has checked `args`. The workers may still have announced an older signature.
     """
 
     when: When | None = None
@@ -190,6 +191,7 @@ class Update(Change[Edited]):
     args: Mapping[str, Any] | None = None
     version: int | None = None
     run_now: bool = False
+    checked: bool = False
 
     def __post_init__(self) -> None:
         Change.__post_init__(self)

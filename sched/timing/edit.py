@@ -25,6 +25,10 @@ _RULES = ("cron", "every", "tz", "dst_gap", "dst_overlap", "start", "end", "excl
 """The fields of a schedule that determine its ticks. The other fields determine how the ticks are handled."""
 
 
+class Exhausted(UsageError):
+    """A change would leave a schedule no tick."""
+
+
 @dataclass(frozen=True, slots=True)
 class Place:
     """The state of a stored job before a change.
@@ -66,7 +70,7 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
     old: the old schedule. None if it cannot be computed any more.
     place: the state of the job.
 
-    Raises UsageError if the new schedule has no tick, or if the job has already used up the new `max_runs`.
+    Raises Exhausted if the new schedule has no tick, or if the job has already used up the new `max_runs`.
     """
     if old is not None and all(getattr(old, name) == getattr(new, name) for name in _RULES):
         due = _due_again(old, new, job_id, place, now)
@@ -76,7 +80,10 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
     before = None if old is None else previous(lambda at: next_tick(old, at, place.cursor), place.cursor)
     after = max(now, place.since, before or place.since)
     anchor = place.cursor if old is not None and old.every is not None and new.every is not None else after
-    following = first_tick(new, after, anchor)
+    try:
+        following = first_tick(new, after, anchor)
+    except UsageError as error:
+        raise Exhausted(str(error)) from None
     due = due_time(new, job_id, following, anchor)
     return Amended(replace(settled, next=following, due=due), ready, _left(old, new, place.left, len(settled.runs)))
 
@@ -90,7 +97,7 @@ def _left(old: Schedule | None, new: Schedule, left: int | None, ran: int) -> in
         return None
     had = 0 if old is None or old.max_runs is None or left is None else old.max_runs - left + ran
     if had >= new.max_runs:
-        raise UsageError(
+        raise Exhausted(
             f"max_runs is {new.max_runs}, but the schedule has already had {had} runs: give more, or cancel the job"
         )
     return new.max_runs - had

@@ -15,6 +15,7 @@ from rota.sched.base.errors import NotFound, Refused, RotaError
 from rota.sched.base.ids import RunKey, check_name, short
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
+from rota.sched.model.declared_schedules import Memory, memories, memories_text, owner, stored_schedule
 from rota.sched.model.edits import (
     Cancel,
     Change,
@@ -32,6 +33,7 @@ from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.common.held import Holding, pause_runs, pause_ticks, resume_ticks, revise_ticks, take_back
+from rota.sched.store.optional import Declarations
 from rota.sched.timing.edit import Amended, Place, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import zone_mark
@@ -87,7 +89,7 @@ class Paused(NamedTuple):
     reason: str | None = None
 
 
-class Changing(Finding, Holding, Protocol):
+class Changing(Finding, Holding, Declarations, Protocol):
     """The statements that a store provides for `carry_out`."""
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
@@ -154,10 +156,26 @@ def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
 
 def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
     """Tries twice, because another change can turn a held run into a job between the statements for jobs and for runs."""
+    if tick is None and (row := (yield from store.lock_job(job_id, None))):
+        yield from note_declared(store, job_id, row, cancelled=True)
     done = yield from store.cancel(job_id, tick, change)
     if done.nothing and not done.running and tick is None:
         return (yield from store.cancel(job_id, tick, change))
     return done
+
+
+def note_declared(store: Changing, job_id: str, row: StoredJob, *, cancelled: bool = False) -> Steps[Memory]:
+    """Updates what `rota apply` remembers of a locked job, if an app has declared it. Returns the memory."""
+    app = owner(row.policy)
+    if app is None or row.name is None:
+        return Memory()
+    known = memories((yield from store.declarations([row.name])).get(row.name))
+    memory = known.get(app, Memory()).of_job(job_id, stored_schedule(row.schedule), row.scheduled_for, row.runs_left)
+    if cancelled:
+        memory = memory.cancelled(row.paused_by, row.paused_reason)
+    if memory != known.get(app):
+        yield from store.write_declarations({row.name: memories_text({**known, app: memory})})
+    return memory
 
 
 def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
@@ -300,7 +318,12 @@ class _Change:
         if plan.settled.fire or plan.settled.skipped:
             yield from self._settle(plan, new.when)
         version += new != old
-        yield from self.store.redefine(self.id, self._columns(new, version, plan))
+        columns = self._columns(new, version, plan)
+        yield from self.store.redefine(self.id, columns)
+        if new.when != old.when:
+            timing = {name: columns[name] for name in ("schedule", "scheduled_for", "runs_left")}
+            for row in (self.row, self.row._replace(**timing)):  # the first has the count of a `max_runs` that goes
+                yield from note_declared(self.store, self.id, row)
         if revising:
             yield from revise_ticks(self.store, self.id, plan.settled.fire)
         run = (yield from self._run_now()) if change.run_now else None
@@ -328,7 +351,7 @@ class _Change:
         Does not check arguments if no worker has announced the handler, or if several apps have it.
         """
         old = self.old
-        if change.args is not None:
+        if change.args is not None and not change.checked:
             row = (yield from self.store.known_handlers([new.handler])).get(new.handler)
             if row is not None and not row.rivals:
                 check_args(row.schema, change.args, new.handler)

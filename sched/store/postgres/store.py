@@ -24,6 +24,7 @@ from rota.sched.store.postgres.jobs.changes import Changes
 from rota.sched.store.postgres.jobs.claim import Claims
 from rota.sched.store.postgres.jobs.fire_schedules import FireSchedules
 from rota.sched.store.postgres.jobs.handlers import Handlers
+from rota.sched.store.postgres.jobs.declarations import DeclaredSchedules
 from rota.sched.store.postgres.jobs.held import HeldRuns
 from rota.sched.store.postgres.jobs.limits import Limits
 from rota.sched.store.postgres.jobs.notifications import Listening
@@ -52,6 +53,7 @@ class PostgresStore(
     Submits,
     Changes,
     HeldRuns,
+    DeclaredSchedules,
     Claims,
     FireSchedules,
     Limits,

@@ -27,6 +27,7 @@ from rota.sched.store.sql.find_job import FindJob
 from rota.sched.store.sql.fire_schedules import FireSchedules
 from rota.sched.store.sql.forbid_commit import seal
 from rota.sched.store.sql.handlers import Handlers
+from rota.sched.store.sql.declarations import DeclaredSchedules
 from rota.sched.store.sql.held import HeldRuns
 from rota.sched.store.sql.housekeeping import Housekeeping
 from rota.sched.store.sql.limits import Limits
@@ -80,6 +81,7 @@ class SqlStore(
     Submits,
     Changes,
     HeldRuns,
+    DeclaredSchedules,
     FindJob,
     Claims,
     FireSchedules,

@@ -1,0 +1,128 @@
+"""What `rota apply` remembers of a schedule that the code declares, and how the code differs from a stored schedule. Pure."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from rota.sched.base import storable
+from rota.sched.base.errors import UsageError
+from rota.sched.model.edits import Definition, differences
+from rota.sched.model.policy import NO_POLICY, Policy
+from rota.sched.model.request import args_text
+from rota.sched.timing.backlog import Backlog
+from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.ticks import first_tick, next_tick
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+    from rota.sched.model.job import NewJob
+
+DECLARED = "declared schedules"
+"""The scope under which stores keep the memories, among the keys. No sender has it."""
+NO_JOB, FOR_EVER = "00000000-0000-0000-0000-000000000000", "9999-12-31T00:00:00.000000Z"
+"""The job and the end of such a key."""
+
+
+class Applied(NamedTuple):
+    """A difference between the code and the store, and what is done about it.
+
+    what: `added`, `changed` or `removed`. `ended` if the code leaves the schedule no tick. `left` if it is no longer in the code,
+        but nothing may be removed.
+    before, after: the fields that differ, with their old and new values.
+    """
+
+    name: str
+    what: Literal["added", "changed", "removed", "left", "ended"]
+    before: Mapping[str, Any]
+    after: Mapping[str, Any]
+
+
+class Memory(NamedTuple):
+    """What outlasts the job and the history of a declared schedule. A scheduler that ends the job does not change it.
+
+    job: the id of its latest job.
+    request: the hash of its definition in the code, at the latest apply. Empty if it is unknown.
+    runs: the runs that have counted against `max_runs` so far, in all its jobs.
+    finally_runs: the most that `runs` can be once the job has ended by itself.
+    pause: who had paused the job when it was cancelled, and why.
+    """
+
+    job: str | None = None
+    request: str = ""
+    runs: int = 0
+    finally_runs: int = 0
+    pause: list[Any] | None = None
+
+    def of_job(self, job_id: str, schedule: Schedule | None, cursor: datetime, left: int | None) -> Memory:
+        """The memory while this job lives. `cursor` is its next tick, and `left` the number of runs that it may still make."""
+        if schedule is None or schedule.max_runs is None or left is None:
+            return Memory(job_id, self.request, self.runs, self.runs)
+        runs = max(self.runs, schedule.max_runs - left)
+        ticks = None if schedule.end is None else Backlog(schedule, cursor, max(cursor, schedule.end)).count()
+        return Memory(job_id, self.request, runs, runs + min(left, ticks or left))
+
+    def cancelled(self, by: str | None, reason: str | None) -> Memory:
+        """The memory once the job is cancelled. `by` has paused the job, for this reason."""
+        return self._replace(finally_runs=self.runs, pause=None if by is None else [by, reason])
+
+
+def memories(text: str | None) -> dict[str, Memory]:
+    """Reads the memories of a name, by app. An app can take the name of another app's schedule that has ended."""
+    found = json.loads(text or "{}")
+    return {app: Memory(**{k: v for k, v in each.items() if k in Memory._fields}) for app, each in found.items()}
+
+
+def memories_text(by_app: Mapping[str, Memory]) -> str:
+    return json.dumps({app: memory._asdict() for app, memory in by_app.items()})
+
+
+def next_run(schedule: Schedule, runs: int, now: datetime) -> datetime | None:
+    """The first tick of a schedule that is stored now, and has already made `runs` runs. None if it has ended.
+
+    Raises UsageError if a schedule without an end never fires.
+    """
+    if schedule.max_runs is not None and runs >= schedule.max_runs:
+        return None
+    return first_tick(schedule, now) if schedule.end is None else next_tick(schedule, now, now)
+
+
+def owner(policy: object) -> str | None:
+    """The app that has declared the stored schedule with this policy."""
+    return policy.get("app") if isinstance(policy, dict) else None
+
+
+def stored_schedule(value: Any) -> Schedule | None:
+    """The schedule in a job's row. None if someone has edited the row, so that it is invalid."""
+    try:
+        return Schedule.from_json(value)
+    except (UsageError, TypeError, ValueError):
+        return None
+
+
+def difference(row: Mapping[str, Any] | None, job: NewJob) -> Applied | None:
+    """The difference between a declared schedule and the stored one. None if there is none."""
+    name, new = str(job.name), Definition(job.handler, job.queue, job.tenant, job.args, job.when, job.policy)
+    if row is None:
+        return Applied(name, "added", {}, {"handler": job.handler, **new.to_json()})
+    old = _definition(row)
+    if old == replace(new, args=args_text(storable.loads(new.args))):  # no store keeps the sign of -0.0
+        return None
+    before, after = differences(old, new)
+    for field in ("handler", "tenant"):
+        if getattr(old, field) != getattr(new, field):
+            before[field], after[field] = getattr(old, field), getattr(new, field)
+    return Applied(name, "changed", before, after)
+
+
+def _definition(row: Mapping[str, Any]) -> Definition:
+    """The definition of a stored schedule. Someone may have edited its row, and then it differs from the code."""
+    try:
+        policy = Policy.from_json(row["policy"])
+    except (UsageError, TypeError):
+        policy = NO_POLICY
+    args = args_text(json.loads(args_text(row["args"])))
+    return Definition(row["handler"], row["queue"], row["tenant"], args, stored_schedule(row["schedule"]), policy)

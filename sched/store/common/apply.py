@@ -1,0 +1,221 @@
+"""Brings the stored schedules of an app in line with its code, in one transaction. Every store uses this.
+
+A schedule that has a row is compared with the code. One without a row has ended or was cancelled. It gets a new job if the code
+leaves it a tick: before its `end`, and within `max_runs`, counted over all its jobs (`Memory`).
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Protocol
+
+from rota.sched.base.errors import Conflict, Refused
+from rota.sched.model.declared_schedules import (
+    Applied,
+    Memory,
+    difference,
+    memories,
+    memories_text,
+    next_run,
+    owner,
+    stored_schedule,
+)
+from rota.sched.model.edits import Cancel, Pause, Update
+from rota.sched.model.policy import NUMBERS, OWN
+from rota.sched.store.common.changes import Changing, note_declared
+from rota.sched.store.protocol import Store
+from rota.sched.store.views import Filter
+from rota.sched.timing.edit import Exhausted
+from rota.sched.timing.schedule import Schedule
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.model.job import NewJob
+    from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
+
+
+class Applying(Store, Changing, Protocol):
+    """The calls and statements that `apply_schedules` needs. `BaseStore` has or requires all of them."""
+
+
+def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, *, prune: bool) -> Steps[list[Applied]]:
+    """Stores the declared schedules `jobs`, and returns what differed. Raises Conflict if a name belongs to another schedule."""
+    yield from store.lock_declarations()
+    rows = (yield from store.find("schedule", Filter(limit=None)).steps()).rows
+    named = {row["name"]: row for row in rows if row["name"]}
+    work = _Apply(store, app, by, (yield from store.clock()))
+    yield from work.recall([str(job.name) for job in jobs])
+    done = []
+    for job in jobs:
+        if step := (yield from work.declare(job, named.pop(job.name, None))):
+            done.append(step)
+    yield from work.finish()
+    for name, row in sorted(named.items()):
+        if owner(row["policy"]) == app:
+            done.append(Applied(name, "removed" if prune else "left", {}, {}))
+            if prune:
+                yield from store.change(row["id"], Cancel(by, f"no longer in the code of app {app}")).steps()
+    return done
+
+
+@dataclass
+class _Apply:
+    """The state of an apply.
+
+    known: the stored memories, by name and app.
+    learned: the memories of this app that have changed.
+    new: the jobs to store.
+    """
+
+    store: Applying
+    app: str
+    by: str
+    now: datetime
+    known: dict[str, dict[str, Memory]] = field(default_factory=dict)
+    learned: dict[str, Memory] = field(default_factory=dict)
+    new: list[tuple[NewJob, Memory]] = field(default_factory=list)
+
+    @property
+    def reason(self) -> str:
+        return f"declared by app {self.app}"
+
+    def recall(self, names: Sequence[str]) -> Steps[None]:
+        texts = yield from self.store.declarations(names)
+        self.known |= {name: memories(texts.get(name)) for name in names}
+
+    def _memory(self, job: NewJob) -> Memory | None:
+        return self.known[str(job.name)].get(self.app)
+
+    def _learn(self, job: NewJob, memory: Memory) -> None:
+        memory = memory._replace(request=job.request)
+        if memory != self._memory(job):
+            self.learned[str(job.name)] = memory
+
+    def declare(self, job: NewJob, row: Row | None) -> Steps[Applied | None]:
+        """Brings one schedule in line. `row` is the stored schedule with its name."""
+        if row is None or owner(row["policy"]) != self.app:
+            return (yield from self._without_row(job, row))
+        step, memory = difference(row, job), self._memory(job) or Memory()
+        if step is not None:
+            return (yield from self._change(job, row["id"], step))
+        if (memory.job, memory.request) != (row["id"], job.request):  # an earlier release has stored it
+            cursor = datetime.fromisoformat(row["scheduled_for"])
+            self._learn(job, memory.of_job(row["id"], stored_schedule(row["schedule"]), cursor, row["runs_left"]))
+        return None
+
+    # A schedule that has a row.
+
+    def _change(self, job: NewJob, job_id: str, step: Applied) -> Steps[Applied | None]:
+        """Updates a job, or ends it. Another handler or tenant needs another job."""
+        row = yield from self.store.lock_job(job_id, None)
+        if row is None:  # it has just ended
+            yield from self.recall([step.name])
+            return (yield from self._without_row(job, None))
+        memory = yield from note_declared(self.store, job_id, row)
+        self.known[step.name][self.app] = memory
+        cancel, schedule = Cancel(self.by, self.reason), _schedule(job)
+        same = (row.handler, row.tenant) == (job.handler, job.tenant)
+        if same and (schedule.max_runs is None or memory.runs < schedule.max_runs):
+            try:
+                edited = yield from self.store.change(job_id, self._update(job)).steps()
+            except Exhausted:
+                pass
+            else:
+                yield from self._count_on(job, job_id, memory)
+                return step if edited.changed else None
+        if not (same and (yield from self.store.end_schedule(job_id, cancel.why))):
+            yield from self.store.change(job_id, cancel).steps()
+        goes_on = self._add(job, memory.cancelled(row.paused_by, row.paused_reason))
+        return step if goes_on else step._replace(what="ended")
+
+    def _update(self, job: NewJob) -> Update:
+        own = job.policy
+        retry = own.retry and {name: own.retry.get(name) for name in NUMBERS}  # None removes a number
+        parts = {"queue": job.queue, **{name: getattr(own, name) for name in OWN}, "retry": retry}
+        return Update(self.by, self.reason, when=job.when, args=json.loads(job.args), parts=parts, checked=True)
+
+    def _count_on(self, job: NewJob, job_id: str, memory: Memory) -> Steps[None]:
+        """Takes the runs that a stored job does not know of from those that it has left."""
+        row, schedule = (yield from self.store.lock_job(job_id, None)), _schedule(job)
+        assert row is not None
+        left = row.runs_left
+        if schedule.max_runs is not None and left is not None and left > schedule.max_runs - memory.runs:
+            left = schedule.max_runs - memory.runs
+            kept = ("queue", "schedule", "policy", "version", "scheduled_for", "next_run_at", "zone_data")
+            columns: dict[str, Any] = {name: getattr(row, name) for name in kept}
+            yield from self.store.redefine(job_id, {**columns, "args": job.args, "request": job.request, "runs_left": left})
+        self.learned[str(job.name)] = memory._replace(request=job.request).of_job(job_id, schedule, row.scheduled_for, left)
+
+    # A schedule without a row.
+
+    def _without_row(self, job: NewJob, other: Row | None) -> Steps[Applied | None]:
+        """`other` is a schedule of someone else that has the name."""
+        memory = yield from self._after_end(job)
+        if not self._add(job, memory):
+            news = memory.request not in {"", job.request} or (memory.job is None and not memory.request)
+            return Applied(str(job.name), "ended", {}, {}) if news else None
+        if other is not None:
+            whose = f"app {owner(other['policy'])}" if owner(other["policy"]) else "a submit"
+            raise Conflict(
+                f"schedule {job.name!r} comes from {whose}: give yours another name, or cancel the other one first"
+            )
+        return difference(None, job)
+
+    def _after_end(self, job: NewJob) -> Steps[Memory]:
+        """The memory of a schedule whose job is gone. History helps if an earlier release has stored or cancelled the job."""
+        name, most, memory = str(job.name), _schedule(job).max_runs, self._memory(job)
+        if memory is None:
+            former = (yield from self.store.former_jobs([name])).get(name)
+            if former is None or any(each.job == former for each in self.known[name].values()):
+                return Memory()
+            memory = Memory(former, finally_runs=most or 0)
+        if memory.job is None or memory.runs == memory.finally_runs:
+            return memory
+        last = yield from self.store.rows("history", Filter(job=memory.job, state="cancelled", limit=None))
+        runs = memory.finally_runs
+        if any(row["claimed_at"] is None for row in last):  # the tick that ends a cancelled job was never claimed
+            runs = min(runs, memory.runs + (yield from _runs_of(self.store, memory.job)))
+        return memory._replace(runs=runs, finally_runs=runs)
+
+    def _add(self, job: NewJob, memory: Memory) -> bool:
+        """Plans a new job, unless the schedule has ended. Returns whether it goes on."""
+        schedule = _schedule(job)
+        first = next_run(schedule, memory.runs, self.now)
+        if first is None:
+            self._learn(job, memory)
+            return False
+        self.new.append((job, memory))
+        self._learn(job, memory.of_job(job.id, schedule, first, schedule.max_runs and schedule.max_runs - memory.runs))
+        return True
+
+    def finish(self) -> Steps[None]:
+        """Stores the new jobs, with the runs and the pauses of those before them, and the memories."""
+        answers = (yield from self.store.submit([job for job, _ in self.new]).steps()) if self.new else []
+        for (job, memory), answer in zip(self.new, answers, strict=True):
+            if isinstance(answer, Refused):
+                raise answer
+            if memory.runs:
+                yield from self._count_on(job, answer.id, memory)
+            if memory.pause:
+                yield from self.store.change(answer.id, Pause(*memory.pause)).steps()
+        changed = {
+            name: memories_text({**self.known[name], self.app: memory}) for name, memory in self.learned.items()
+        }
+        if changed:
+            yield from self.store.write_declarations(changed)
+
+
+def _runs_of(store: Applying, job_id: str) -> Steps[int]:
+    """The number of runs of a job that the store still has."""
+    which = Filter(job=job_id, limit=None)
+    runs = [*(yield from store.rows("run", which)), *(yield from store.rows("dead", which))]
+    return len(runs) + sum(row["claimed_at"] is not None for row in (yield from store.rows("history", which)))
+
+
+def _schedule(job: NewJob) -> Schedule:
+    assert isinstance(job.when, Schedule)
+    return job.when
