@@ -12,7 +12,7 @@ from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.client import plans
 from rota.sched.model import request as requests
-from rota.sched.model.declared_schedules import Applied as Applied  # noqa: PLC0414 - programs import it from here
+from rota.sched.model.declared_schedules import Applied as Applied  # noqa: PLC0414, TC002 - programs import it from here
 from rota.sched.store.common.apply import Applying, apply_schedules
 from rota.sched.store.transaction import Steps, Transaction
 

@@ -25,7 +25,7 @@ _RULES = ("cron", "every", "tz", "dst_gap", "dst_overlap", "start", "end", "excl
 """The fields of a schedule that determine its ticks. The other fields determine how the ticks are handled."""
 
 
-class Exhausted(UsageError):
+class Exhausted(UsageError):  # noqa: N818 - as Rota's other errors
     """A change would leave a schedule no tick."""
 
 

@@ -23,6 +23,7 @@ from rota.sched.model.declared_schedules import (
     stored_schedule,
 )
 from rota.sched.model.edits import Cancel, Pause, Update
+from rota.sched.model.held import pause_of
 from rota.sched.model.policy import NUMBERS, OWN
 from rota.sched.store.common.changes import Changing, note_declared
 from rota.sched.store.protocol import Store
@@ -51,8 +52,8 @@ def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, 
     yield from work.recall([str(job.name) for job in jobs])
     done = []
     for job in jobs:
-        if step := (yield from work.declare(job, named.pop(job.name, None))):
-            done.append(step)
+        step = yield from work.declare(job, named.pop(job.name, None))
+        done += [step] if step else []
     yield from work.finish()
     for name, row in sorted(named.items()):
         if owner(row["policy"]) == app:
@@ -127,7 +128,8 @@ class _Apply:
             else:
                 yield from self._count_on(job, job_id, memory)
                 return step if edited.changed else None
-        if not (same and (yield from self.store.end_schedule(job_id, cancel.why))):
+        # Runs go on, unless their handler has left the code, or a pause would keep them for ever.
+        if not (same and row.paused_by is None and (yield from self.store.end_schedule(job_id, cancel.why))):
             yield from self.store.change(job_id, cancel).steps()
         goes_on = self._add(job, memory.cancelled(row.paused_by, row.paused_reason))
         return step if goes_on else step._replace(what="ended")
@@ -147,8 +149,12 @@ class _Apply:
             left = schedule.max_runs - memory.runs
             kept = ("queue", "schedule", "policy", "version", "scheduled_for", "next_run_at", "zone_data")
             columns: dict[str, Any] = {name: getattr(row, name) for name in kept}
-            yield from self.store.redefine(job_id, {**columns, "args": job.args, "request": job.request, "runs_left": left})
-        self.learned[str(job.name)] = memory._replace(request=job.request).of_job(job_id, schedule, row.scheduled_for, left)
+            yield from self.store.redefine(
+                job_id, {**columns, "args": job.args, "request": job.request, "runs_left": left}
+            )
+        self.learned[str(job.name)] = memory._replace(request=job.request).of_job(
+            job_id, schedule, row.scheduled_for, left
+        )
 
     # A schedule without a row.
 
@@ -200,13 +206,17 @@ class _Apply:
                 raise answer
             if memory.runs:
                 yield from self._count_on(job, answer.id, memory)
-            if memory.pause:
-                yield from self.store.change(answer.id, Pause(*memory.pause)).steps()
-        changed = {
-            name: memories_text({**self.known[name], self.app: memory}) for name, memory in self.learned.items()
-        }
+            if pause := memory.pause or (yield from _pause_of_runs(self.store, memory.job)):
+                yield from self.store.change(answer.id, Pause(*pause)).steps()
+        changed = {name: memories_text({**self.known[name], self.app: memory}) for name, memory in self.learned.items()}
         if changed:
             yield from self.store.write_declarations(changed)
+
+
+def _pause_of_runs(store: Applying, job_id: str | None) -> Steps[list[Any] | None]:
+    """Who has paused the held runs of an ended schedule, and why."""
+    runs = (yield from store.rows("run", Filter(job=job_id, state="held", limit=None))) if job_id else []
+    return next(([pause["by"], pause["reason"]] for pause in map(pause_of, runs) if pause), None)
 
 
 def _runs_of(store: Applying, job_id: str) -> Steps[int]:

@@ -6,6 +6,7 @@ either claimed before the change, or the change settles it. The job's row keeps 
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
@@ -78,6 +79,7 @@ class StoredJob(NamedTuple):
     paused_by: str | None
     runs_left: int | None
     missed: int | None
+    paused_reason: str | None = None
 
 
 class Paused(NamedTuple):
@@ -156,8 +158,9 @@ def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
 
 def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
     """Tries twice, because another change can turn a held run into a job between the statements for jobs and for runs."""
-    if tick is None and (row := (yield from store.lock_job(job_id, None))):
-        yield from note_declared(store, job_id, row, cancelled=True)
+    with suppress(ValueError, TypeError, RecursionError):  # a row that someone has damaged can still be cancelled
+        if tick is None and (row := (yield from store.lock_job(job_id, None))):
+            yield from note_declared(store, job_id, row, cancelled=True)
     done = yield from store.cancel(job_id, tick, change)
     if done.nothing and not done.running and tick is None:
         return (yield from store.cancel(job_id, tick, change))

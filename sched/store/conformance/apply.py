@@ -90,7 +90,7 @@ def test_the_code_wins_but_runs_that_were_made_count(house: House, how: str) -> 
 
 
 @pytest.mark.parametrize("cancelled", [False, True])
-def test_an_apply_counts_the_runs_of_a_schedule_that_it_does_not_remember(house: House, cancelled: bool) -> None:  # noqa: FBT001
+def test_an_apply_counts_the_runs_of_a_schedule_that_it_does_not_remember(house: House, cancelled: bool) -> None:
     job = _declared(every("1h", max_runs=2))
     house.submit(job)
     made = _hours(house, 1 if cancelled else 2)
@@ -133,7 +133,9 @@ def test_an_apply_that_fails_changes_nothing(house: House) -> None:
     store = cast("Applying", house.store)
     for dry in (True, False):
         with pytest.raises(Conflict, match="'taken' comes from a submit"):
-            house.run(Transaction("apply", lambda: apply_schedules(store, "pay", jobs, "me", prune=False), False, dry=dry))
+            house.run(
+                Transaction("apply", lambda: apply_schedules(store, "pay", jobs, "me", prune=False), False, dry=dry)
+            )
     assert house.find("schedule") == before
 
 

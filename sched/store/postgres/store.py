@@ -22,9 +22,9 @@ from rota.sched.store.postgres.jobs.admission import Admission
 from rota.sched.store.postgres.jobs.begin_and_end import BeginAndEnd
 from rota.sched.store.postgres.jobs.changes import Changes
 from rota.sched.store.postgres.jobs.claim import Claims
+from rota.sched.store.postgres.jobs.declarations import DeclaredSchedules
 from rota.sched.store.postgres.jobs.fire_schedules import FireSchedules
 from rota.sched.store.postgres.jobs.handlers import Handlers
-from rota.sched.store.postgres.jobs.declarations import DeclaredSchedules
 from rota.sched.store.postgres.jobs.held import HeldRuns
 from rota.sched.store.postgres.jobs.limits import Limits
 from rota.sched.store.postgres.jobs.notifications import Listening

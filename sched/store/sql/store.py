@@ -22,12 +22,12 @@ from rota.sched.store.sql.changes import Changes
 from rota.sched.store.sql.claim import Claims
 from rota.sched.store.sql.clock_changes import ClockChanges
 from rota.sched.store.sql.dead import DeadRuns
+from rota.sched.store.sql.declarations import DeclaredSchedules
 from rota.sched.store.sql.events import EventOutbox
 from rota.sched.store.sql.find_job import FindJob
 from rota.sched.store.sql.fire_schedules import FireSchedules
 from rota.sched.store.sql.forbid_commit import seal
 from rota.sched.store.sql.handlers import Handlers
-from rota.sched.store.sql.declarations import DeclaredSchedules
 from rota.sched.store.sql.held import HeldRuns
 from rota.sched.store.sql.housekeeping import Housekeeping
 from rota.sched.store.sql.limits import Limits

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 # This waits for a claim that has locked the row. Later claims skip the row.
 LOCK = f"""
 select zone_data, handler, queue, tenant, args, schedule, policy, name, version, coalesce(changes, '[]'), created_at,
-  scheduled_for, next_run_at, paused, paused_by, runs_left, missed
+  scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason
 from rota.job where id = %(id)s and {may("job")} for update
 """
 # This runs after LOCK, so it sees the runs of a claim that LOCK waited for. Its time is the time of the change.
