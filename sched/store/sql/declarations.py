@@ -40,7 +40,8 @@ class DeclaredSchedules(Base):
 
 
 def _read(column: sa.Column[Any], scope: str, names: Sequence[str]) -> Steps[dict[str, str]]:
-    by_id, found = {t.key_id(name, scope): name for name in names}, {}
+    by_id = {t.key_id(name, scope): name for name in names}
+    found: dict[str, str] = {}
     for ids in portions(by_id):
         rows = yield Query(sa.select(t.key.c.id, column).where(t.key.c.id.in_(ids)))
         found |= {by_id[id_]: value for id_, value in rows}
