@@ -9,11 +9,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rough_text
-from rota.sched.base.errors import Superseded, Unreachable
+from rota.sched.base.errors import Superseded, Unreachable, UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
 from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.gates import StoredLimit
 from rota.sched.model.policy import Retry
 from rota.sched.model.run import entry, pause_without_handler
 from rota.workers import results
@@ -27,6 +28,10 @@ OUTAGE = Retry(base=1.0, cap=60.0)
 """The backoff for handlers that fail because the store is away or full. These failures do not count as attempts."""
 FORGIVEN = 20
 """So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
+_SUSPECT = 2
+"""After so many errors, a run may be the cause of its next one (`End.hold_again`)."""
+_SHORTEST_PAUSE = 0.001
+"""A pause of 0 would mean a breaker in `End.hold`."""
 _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
 """The longest message and the longest traceback of an error that the store keeps, in characters."""
 
@@ -50,7 +55,18 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     if isinstance(error, Snooze):
         note = entry(attempt.run.attempt, "Snooze", f"its handler asked to run again {rough_text(error.seconds)} later")
         return attempt.end("snooze", error=note, seconds=error.seconds)
+    if isinstance(error, RetryAfter) and error.limit == "key" and not getattr(attempt.handler.limit, "key", None):
+        error = _without_key(attempt, error)
     return _forgiven(attempt, error, _failure(attempt, error, random, elapsed), random)
+
+
+def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:
+    limit = attempt.handler.limit
+    cause = "its handler has no limit" if limit is None else f"limit {limit.name} has no key"
+    refusal = UsageError(
+        f"RetryAfter has limit='key', but {cause}: give the handler a Limit with key=, or use limit=True"
+    )
+    return refusal.with_traceback(error.__traceback__)
 
 
 def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
@@ -72,16 +88,22 @@ def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
 
 def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -> End:
     """Returns the end of a failed attempt, which does not count if the error is the fault of a service (see `End.hold`)."""
-    limit, pause = None if isinstance(error, UnknownArgument) else attempt.handler.limit, None
-    if limit is not None and isinstance(error, RetryAfter):
-        pause = error.seconds if error.limit else None
-    elif limit is not None and limit.breaker is not None and isinstance(error, limit.breaker.on):
-        pause = 0.0
-    if pause is None or end.kind == "cancelled":
+    limit = attempt.handler.limit
+    if limit is None or end.kind == "cancelled" or isinstance(error, UnknownArgument):
         return end
-    if attempt.run.failures < FORGIVEN:
-        end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(attempt.run.failures + 1, random))
-    return end._replace(hold=pause)
+    if isinstance(error, RetryAfter):
+        if not error.limit:
+            return end
+        pause, per_key = max(error.seconds, _SHORTEST_PAUSE), error.limit == "key"
+    elif limit.breaker is not None and isinstance(error, limit.breaker.on):
+        pause, per_key = 0.0, limit.breaker.per_key
+    else:
+        return end
+    run = attempt.run
+    if run.failures < FORGIVEN:
+        end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(run.failures + 1, random))
+    key = StoredLimit(limit.name, code={"key": limit.key}).key_of(run.tenant, run.args) if per_key else None
+    return end._replace(hold=pause, hold_key=key, hold_again=run.failures >= _SUSPECT)
 
 
 def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:

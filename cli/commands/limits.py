@@ -9,7 +9,7 @@ from rota.cli import common
 from rota.cli.common import add_group, command
 from rota.cli.options import MAY_BE_EMPTY, REASON, STORE, count, text
 from rota.cli.render import output
-from rota.sched.base.durations import seconds
+from rota.sched.base.durations import count_text, seconds
 
 if TYPE_CHECKING:
     from rota.sched.model.limits import LimitChange
@@ -40,6 +40,10 @@ def list_(store: str | None) -> None:
         "STATE": _state,
     }
     output.listing(limits, columns, "there are no limits: see `rota limits set --help`")
+    keys = [{"name": row["name"], **key} for row in limits for key in row["paused_keys"]]
+    if keys and not output.scripted.get():
+        output.say("")
+        output.listing(keys, {"LIMIT": "name", "KEY": "key", "HELD": "held", "STATE": _state}, "")
 
 
 @command(
@@ -75,27 +79,36 @@ def unset(name: Name, store: str | None, key: str | None) -> None:
 
 @command(
     "rota limits pause stripe --for 10m --reason 'maintenance until 9:00'",
-    options={"span": text("The length of the pause. Default: until you resume it.", "D", "--for"), **REASON, **STORE},
+    "rota limits pause stripe --key acme",
+    options={
+        "span": text("The length of the pause. Default: until you resume it.", "D", "--for"),
+        **KEY,
+        **REASON,
+        **STORE,
+    },
     group=group,
 )
-def pause(name: Name, store: str | None, span: str | None, reason: str | None) -> None:
-    """Pause a limit.
+def pause(name: Name, store: str | None, span: str | None, key: str | None, reason: str | None) -> None:
+    """Pause a limit, or one of its keys.
 
-    No run with this limit starts. Those that have started continue.
+    No run with this limit or key starts. Those that have started continue.
     """
     from rota.sched.model.limits import EnforceLimits, PauseLimit  # noqa: PLC0415 - as above
 
     with common.client(store) as client:
         by = client.name
-    _change(store, PauseLimit(name, seconds(span, "--for") if span else None, by, reason), EnforceLimits())
+    _change(store, PauseLimit(name, seconds(span, "--for") if span else None, by, reason, key=key), EnforceLimits())
 
 
-@command("rota limits resume stripe", options=STORE, group=group)
-def resume(name: Name, store: str | None) -> None:
-    """End the pause of a limit, and close its breaker."""
+@command("rota limits resume stripe", "rota limits resume stripe --key acme", options={**KEY, **STORE}, group=group)
+def resume(name: Name, store: str | None, key: str | None) -> None:
+    """End the pause of a limit, and close its breaker.
+
+    Without --key, this also resumes all keys of the limit.
+    """
     from rota.sched.model.limits import PauseLimit  # noqa: PLC0415 - as above
 
-    _change(store, PauseLimit(name, 0, ""))
+    _change(store, PauseLimit(name, 0, "", key=key))
 
 
 def _change(store: str | None, change: LimitChange, *more: LimitChange) -> None:
@@ -112,6 +125,8 @@ def _change(store: str | None, change: LimitChange, *more: LimitChange) -> None:
 
 def _state(row: Row) -> str:
     if row["paused_until"] is None:
+        if keys := row.get("paused_keys"):
+            return f"pauses {count_text(len(keys), 'key')}"
         return "tries whether the service is back" if row["trying"] else "holds runs" if row["held"] else "open"
     until = "until it is resumed" if row["paused_until"] > "9999" else f"until {output.when(row['paused_until'])}"
     who = f" by {row['paused_by']}" if row["paused_by"] else ""

@@ -173,12 +173,14 @@ def _limits(view: StatusView, width: int) -> list[Text]:
     form = f"{{:{name}}} {{:>9}} {{:>9}} {{:>19}}"
     lines = [Text(), Text(form.format("LIMIT", "ACTIVE", "HELD", "OLDEST SINCE"), "bold")]
     for limit in view.limits:
-        if limit["held"] or limit["paused_until"]:
+        if limit["held"] or limit["paused_until"] or limit["paused_keys"]:
             cells = (_short(limit["name"], name), limit["active"], limit["held"], when(limit["since"]) or "-")
             lines.append(Text(form.format(*cells), "yellow" if limit["paused_until"] else ""))
         if limit["paused_until"]:
             why = f": {limit['paused_reason']}" if limit["paused_reason"] else ""
             lines.append(Text(_short(f"  paused by {limit['paused_by']}{why}", width), "yellow"))
+        if keys := [each["key"] for each in limit["paused_keys"]]:
+            lines.append(Text(_short(f"  paused keys ({len(keys)}): {', '.join(keys[:width])}", width), "yellow"))
     return lines if len(lines) > 2 else []
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import (
     TYPE_CHECKING,
+    Literal,
 )
 
 from rota.sched.base import durations
-from rota.sched.base.arguments import check_flags
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -66,12 +68,13 @@ class RetryAfter(Exception):  # noqa: N818
 
     Args:
         seconds: the delay, in seconds, as a timedelta, or as text such as "5m".
-        limit: also pause the handler's `Limit` for this time, so that no other run bothers the service. The attempt then does not
-            count.
+        limit: True also pauses the handler's `Limit` for this time, so that no other run bothers the service. "key" pauses only the
+            runs that have the same key as this one. In both cases, the attempt does not count.
     """
 
-    def __init__(self, seconds: float | str | timedelta, *, limit: bool = False) -> None:
+    def __init__(self, seconds: float | str | timedelta, *, limit: bool | Literal["key"] = False) -> None:
         self.seconds = durations.seconds(seconds, "RetryAfter")
-        check_flags(limit=limit)
+        if not isinstance(limit, bool) and limit != "key":
+            raise UsageError(f"limit is {quoted(limit)}: give True or False, or 'key' to pause only this run's key")
         self.limit = limit
         super().__init__(f"failed, next attempt in {self.seconds:g} s")

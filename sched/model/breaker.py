@@ -1,24 +1,25 @@
-"""Pauses of limits: those that people and handlers ask for, and those of a breaker. Pure."""
+"""Breakers, and the changes that pause a limit. `circuit.py` has their rules. Pure."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.arguments import check_count, check_flags, quoted
-from rota.sched.base.durations import rfc3339, seconds
+from rota.sched.base.arguments import check_count, check_flags, check_text, quoted
+from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
+from rota.sched.model.circuit import NEVER, SWEPT, circuit_of
+from rota.sched.model.gates import given_key
 from rota.sched.model.policy import classes, positive
 
 if TYPE_CHECKING:
     from datetime import datetime
 
+    from rota.sched.model.circuit import Circuit
     from rota.sched.model.gates import StoredLimit
     from rota.sched.model.policy import Duration, Errors
 
-NEVER = "9999-12-31T00:00:00.000000Z"
-"""The end of a pause without an end."""
+__all__ = ["NEVER", "Breaker", "PauseLimit", "ReportOutcomes"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,9 +28,9 @@ class Breaker:
 
         Limit("stripe", running=20, breaker=Breaker(on=(ConnectionError,), pause="30s"))
 
-    The breaker opens when enough of the last attempts have failed with one of these errors. Then no run starts, and runs that wait
-    for a worker go back to the store. After the pause, one run tries the service, then two, four and eight. If one of them fails,
-    the next pause is twice as long.
+    The breaker opens when enough of the last attempts of all workers have failed with one of these errors. Then no run starts, and
+    runs that wait for a worker go back to the store. After the pause, one run tries the service, then two, four and eight. If one of
+    them fails, the next pause is twice as long.
 
     An error in `on` is the fault of the service, so it does not count as an attempt, up to 20 times for each run.
 
@@ -37,7 +38,7 @@ class Breaker:
         on: the exceptions that show that the service is away.
         failures: the part of the last attempts that must have failed, from 0 to 1.
         of: the number of attempts to look at.
-        within: ignores attempts from before a gap of this length.
+        within: ignores attempts from before a gap of this length. After its pause, such a gap also closes the breaker.
         pause: the length of the first pause.
         cap: the length of the longest pause.
         per_key: each key of the limit has a breaker of its own, which pauses only that key.
@@ -80,14 +81,23 @@ class PauseLimit:
     key: str | None = None
     """Pause or resume only this key."""
 
-    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
+    def __post_init__(self) -> None:
+        if self.key is not None:
+            check_text(self.key, "key", 1_000_000)
+            object.__setattr__(self, "key", given_key(self.key))
+
+    def carry_out(self, circuit: Circuit, active: int | None = None) -> None:  # noqa: ARG002 - as a report
         if self.seconds == 0:
-            return replace(old, state={})
-        until = NEVER if self.seconds is None else rfc3339(now + timedelta(seconds=self.seconds))
-        if self.extend and old.state.get("until", "") >= until:
-            return old
-        why = {"until": until, "by": self.by, "why": self.reason, "since": rfc3339(now)}
-        return replace(old, state={**old.state, **why})
+            circuit.close()
+        else:
+            circuit.pause(self.seconds, self.by, self.reason, extend=self.extend)
+
+    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
+        """Pauses or resumes the whole limit. A resume also ends the pauses of its keys."""
+        new = _applied(self, old, now)
+        if self.seconds == 0:
+            return replace(new, state={name: value for name, value in new.state.items() if name != SWEPT})
+        return new
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,26 +113,17 @@ class ReportOutcomes:
     again: bool = False
     """The run of the latest error has failed several times before."""
 
+    def carry_out(self, circuit: Circuit, active: int | None = None) -> None:
+        circuit.report(self.outcomes, self.by, self.error, active=active, again=self.again)
+
     def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
-        """Opens the breaker if enough attempts have failed, or if one fails while it is half open."""
-        breaker, state = old.rule().get("breaker"), dict(old.state)
-        if not breaker or state.get("until", "") > rfc3339(now):
-            return old  # these attempts began before the pause
-        fresh = state.get("heard", "") > rfc3339(now - timedelta(seconds=breaker["within"]))
-        last = (f"{state.get('last', '') if fresh else ''}{self.outcomes}")[-breaker["of"] :]
-        enough = len(last) == breaker["of"] and last.count("1") >= breaker["failures"] * breaker["of"]
-        if not (enough or ("opened" in state and "1" in self.outcomes)):
-            return replace(old, state={**state, "last": last, "heard": rfc3339(now)})
-        opened = state.get("opened", 0) + 1
-        pause = min(breaker["cap"], breaker["pause"] * 2 ** min(opened - 1, 30))
-        why = f"its breaker is open: {self.error}"
-        return replace(
-            old,
-            state={
-                "opened": opened,
-                "until": rfc3339(now + timedelta(seconds=pause)),
-                "by": self.by,
-                "why": why,
-                "since": rfc3339(now),
-            },
-        )
+        """Judges these outcomes alone, for a store that does not say how many runs are active."""
+        return _applied(self, old, now)
+
+
+def _applied(change: PauseLimit | ReportOutcomes, old: StoredLimit, now: datetime) -> StoredLimit:
+    if change.key is not None:
+        raise UsageError(f"limit {old.name}: this store cannot pause one key: let it inherit `limits` from BaseStore")
+    circuit = circuit_of(old, None, dict(old.state), now)
+    change.carry_out(circuit)
+    return replace(old, state=circuit.state)

@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
+from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.store.common.changes import Changing, carry_out
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.limits import Limiting, add_waits, change_limits
-from rota.sched.store.optional import Events, Notifications, SqlConnections
+from rota.sched.store.common.limits import add_waits, change_limits
+from rota.sched.store.common.pauses import Pausing, change_circuit, resume_keys
+from rota.sched.store.optional import Declarations, Events, HeldChanges, Notifications, SqlConnections
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
 
@@ -20,19 +22,16 @@ if TYPE_CHECKING:
     from rota.sched.model.edits import Change
     from rota.sched.model.limits import LimitChange
     from rota.sched.model.names import HandlerRow
-    from rota.sched.store.views import Row, RowKind
+    from rota.sched.store.views import Row
 
 T = TypeVar("T")
 
 
-class Statements(Changing, Limiting, Protocol):
+class Statements(Changing, Pausing, Protocol):
     """The statements that a store provides for `BaseStore`."""
 
-    def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]:
-        """Lists jobs or runs as `find` does. The filter's `job` is a full id."""
 
-
-class BaseStore(Notifications, Events, SqlConnections):
+class BaseStore(Notifications, HeldChanges, Declarations, Events, SqlConnections):
     """The base class of stores. It has none of the optional capabilities."""
 
     @transaction()
@@ -44,7 +43,17 @@ class BaseStore(Notifications, Events, SqlConnections):
     @transaction()
     def limits(self: Statements, change: LimitChange | None = None) -> Steps[list[Row]]:
         """Carries out a change. Without one, returns all limits, with what waits for them."""
-        return (yield from change_limits(self, change))
+        if isinstance(change, ReportOutcomes) or (isinstance(change, PauseLimit) and change.key is not None):
+            yield from change_circuit(self, change)
+            return []
+        rows = yield from change_limits(self, change)
+        if isinstance(change, PauseLimit) and change.seconds == 0:
+            yield from resume_keys(self, change.name)
+        return rows
+
+    def withdraw_groups(self: Statements, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG002 - for overrides
+        """Makes published runs pass their limits again, because one key is paused. By default, all runs of the limit."""
+        yield from self.withdraw(name)
 
     @transaction()
     def handlers(self: Statements, names: Sequence[str] | None = None) -> Steps[dict[str, HandlerRow]]:

@@ -76,7 +76,7 @@ class PostgresTestbed:
             older = [shift.format(sql.Identifier(c), seconds) for c in columns]
             self.sql(sql.SQL("update rota.{} set {}").format(sql.Identifier(table), sql.SQL(", ").join(older)))
         for name, state in self.sql("select name, state from rota.limits"):
-            for key in {"until", "since", "heard"} & state.keys():
+            for key in {"until", "since", "heard", "tried", "swept"} & state.keys():
                 state[key] = state[key] if state[key] == NEVER else shifted(state[key], -seconds)
             state["next"] = {scope: at - seconds for scope, at in state.get("next", {}).items()}
             self.sql("update rota.limits set state = %s where name = %s", Jsonb(state), name)

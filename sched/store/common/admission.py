@@ -6,9 +6,13 @@ import json
 from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
+from rota.sched.model.circuit import SWEPT, key_row
+from rota.sched.model.groups import gates_in
+from rota.sched.model.limits import JOB
+from rota.sched.store.common.find_limits import find_limits
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
     from datetime import datetime
 
     from rota.sched.model.admission import Slot
@@ -17,7 +21,8 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 COUNTED = 10_000
-"""Held runs with the same limits are counted up to this number."""
+"""The runs ahead of a held run are counted up to this number."""
+_ALL = 2**31 - 1
 
 
 class Admitting(Protocol):
@@ -30,7 +35,7 @@ class Admitting(Protocol):
         """All limits by name."""
 
     def occupied(self) -> Steps[list[Slot]]:
-        """The published runs that have limits, except those that wait for a worker with their handler."""
+        """The published runs that have limits."""
 
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Locks jobs, so that no new tick of them starts. Returns those without a run that is published or waits for a retry."""
@@ -42,29 +47,50 @@ class Admitting(Protocol):
         """The number of held runs with the same limits that were due before this time, up to `most`."""
 
 
+def limits_of(
+    store: Admitting, gates: Iterable[str], known: Mapping[str, StoredLimit] | None = None
+) -> Steps[dict[str, StoredLimit]]:
+    """Adds the limits that these gates name to `known`, and the rows of their keys."""
+    found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
+    if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():
+        found |= yield from find_limits(store, names)
+    if names := {key_row(name, key) for name, key in named if name in found and SWEPT in found[name].state}:
+        found |= yield from find_limits(store, names)
+    return found
+
+
+def without_busy_jobs(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
+    """The groups whose jobs are all free. Locks these jobs."""
+    jobs = sorted({job for group in groups for job in group.jobs})
+    free = (yield from store.free_jobs(jobs)) if jobs else set()
+    return [group for group in groups if free.issuperset(group.jobs)]
+
+
 def next_turns(
     store: Admitting, groups: Sequence[HeldGroup], queues: Collection[str], now: datetime, most: int
 ) -> Steps[Turns]:
-    """Decides which held runs start now, at most `most`. Skips groups whose queue is not in `queues`."""
-    jobs = [group.job for group in groups if group.job]
-    free = (yield from store.free_jobs(jobs)) if jobs else set()
-    ours = [group for group in groups if group.queue in queues and (group.job is None or group.job in free)]
+    """Decides which held runs start now, at most `most`. Skips groups whose queue is not in `queues`.
+
+    This is for a store that reads all groups. `look.py` reads only those that are next.
+    """
+    ours = yield from without_busy_jobs(store, [group for group in groups if group.queue in queues])
     if not ours:
         return Turns({}, {}, AGAIN)
-    return plan((yield from store.known_limits()), (yield from store.occupied()), ours, now, most)
+    limits = yield from limits_of(store, (group.limits for group in ours))
+    return plan(limits, (yield from store.occupied()), ours, now, most)
 
 
 def limits_in_use(store: Admitting) -> Steps[list[Row]]:
     """All limits, with what waits for them."""
     known, now = (yield from store.known_limits()), (yield from store.clock())
-    return overview(known, (yield from store.occupied()), (yield from store.lanes(COUNTED)), now)
+    return overview(known, (yield from store.occupied()), (yield from store.lanes(_ALL)), now) if known else []
 
 
 def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
-    """Adds `waits` to held runs: the limit that holds them, why, and how many runs are ahead."""
+    """Adds `waits` to held runs: the limit that holds them, why, all limits that do, and how many runs are ahead."""
     for run in runs:
         if run["state"] == "held":
             limits, due_at = json.dumps(run["limits"], ensure_ascii=False), run["due_at"]
-            known, now = (yield from store.known_limits()), (yield from store.clock())
+            known, now = (yield from limits_of(store, [limits])), (yield from store.clock())
             found = held_by(known, (yield from store.occupied()), HeldGroup(limits, 1, due_at), now)
             run["waits"] = {**found, "ahead": (yield from store.ahead(limits, due_at, COUNTED))}

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
-from rota.sched.model.admission import HeldGroup, Slot
+from rota.sched.model.admission import AGAIN, HeldGroup, Slot, Turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_under_way, states_that, takes_slot
-from rota.sched.store.common.admission import next_turns
+from rota.sched.store.common.find_limits import find_limits
+from rota.sched.store.common.look import Bookmarks, look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.claim import GOING
+from rota.sched.store.sql.held import unless_paused
+from rota.sched.store.sql.primary import portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import datetime
-
-    from rota.sched.model.admission import Turns
 
 
 _r = t.run.c
@@ -29,10 +31,22 @@ _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None
 _SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
 _SLOTS = _SLOTS.where(_r.limits.is_not(None), _PUBLISHED)
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
+_GROUPS_IN = _GROUPS.where(_r.limits.in_(sa.bindparam("gates", expanding=True)))
+_ANY_HELD = sa.select(_r.state).where(_r.state == "held").limit(1)
+_ROWS = 200
+"""`held_between` reads this many index entries at a time, and then jumps to the next group."""
+_BETWEEN = sa.select(_r.limits).where(_r.state == "held", _r.limits > sa.bindparam("low"))
+_BETWEEN = _BETWEEN.where(_r.limits < sa.bindparam("high")).order_by(_r.limits).limit(_ROWS)
+_PROBES = _HELD.order_by(None).order_by(_r.begun_at, _r.due_at)  # null comes first
 
 
 class Admission(Base):
     """The runs that wait for their limits."""
+
+    @cached_property
+    def bookmarks(self) -> Bookmarks:
+        """What the scheduler of this process remembers between its looks at held runs."""
+        return Bookmarks()
 
     @staticmethod
     def occupied() -> Steps[list[Slot]]:
@@ -57,21 +71,46 @@ class Admission(Base):
     def lanes(most: int) -> Steps[list[HeldGroup]]:
         return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]
 
-    def turns(self, now: datetime, most: int) -> Steps[Turns]:
-        """The held runs that may start now."""
-        groups = yield from self.lanes(most)
-        going = {name for name, _ in (yield Query(GOING))} - {*self.closed} if groups else set()
-        return (yield from next_turns(self, groups, going, now, most))
+    @staticmethod
+    def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
+        found: list[str] = []
+        while len(found) < most:
+            rows = yield Query(_BETWEEN, {"low": found[-1] if found else low, "high": high})
+            found += dict.fromkeys(gates for (gates,) in rows)
+            if len(rows) < _ROWS:
+                break
+        return found[:most]
+
+    @staticmethod
+    def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
+        rows = []
+        for some in portions(gates):
+            rows += yield Query(_GROUPS_IN, {"gates": some})
+        return [HeldGroup(limits, min(most, held), since) for limits, held, since in rows]
+
+    def withdraw_groups(self, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG002 - the gates have the name
+        now = yield from self.now()
+        runs = yield from self.lock_free_runs(_PUBLISHED, _r.state != "running", _r.limits.in_(gates))
+        yield from self.write(run.withdrawn(now) for run in runs)
+
+    def turns(self, now: datetime, most: int, *, dry: bool = True) -> Steps[Turns]:
+        """The held runs that may start now. Writes nothing."""
+        if not (yield Query(_ANY_HELD)):
+            return Turns({}, {}, AGAIN)
+        going = {name for name, _ in (yield Query(GOING))} - {*self.closed}
+        return (yield from look(self, self.bookmarks, going, now, most, dry=dry))
 
     def admit(self, member: int, most: int) -> Steps[list[Run]]:
         """Starts held runs whose limits have room. If the limits of a run have changed, it has to pass them again."""
         at = yield from self.lock_turns()
-        turns, runs, limits = (yield from self.turns(at, most)), [], (yield from self.known_limits())
+        turns, runs = (yield from self.turns(at, most, dry=False)), []
         for group, number in turns.take.items():
-            runs += [Run(*row) for row in (yield Query(_HELD.where(_r.limits == group.limits).limit(number)))]
-        if turns.states:
-            yield from self.write_limits({name: replace(limits[name], state=s) for name, s in turns.states.items()})
+            first = _PROBES if group in turns.probes else _HELD
+            runs += [Run(*row) for row in (yield Query(first.where(_r.limits == group.limits).limit(number)))]
         passed = yield from self.gates_of(runs)
         yield from self.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
-        starting = [run for run in runs if passed[run.key] == run.limits]
+        starting = yield from unless_paused([run for run in runs if passed[run.key] == run.limits])
+        if states := turns.states_after(str(run.limits) for run in starting):
+            limits = yield from find_limits(self, list(states))
+            yield from self.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
         return (yield from self.dispatch(starting, member, rfc3339(at)))

@@ -14,9 +14,10 @@ from psycopg.types.json import Jsonb
 from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.states import is_under_way, takes_slot
-from rota.sched.store.common.admission import next_turns
+from rota.sched.store.common.look import look
 from rota.sched.store.postgres.fragments import (
     HELD,
+    IDLE,
     LIVE_MEMBER,
     SAME_RUN,
     alone,
@@ -24,6 +25,7 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     tick,
 )
+from rota.sched.store.postgres.jobs.held import unless_paused
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps
 
@@ -32,9 +34,6 @@ if TYPE_CHECKING:
 
     from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
-MOST_GROUPS = 1000
-"""The most groups that a scheduler looks at in one go. The next look continues after them."""
-
 # Runs with a `ready_at` have given up their slots.
 SLOTS = f"""
 select limits, state = 'running', count(*)::int, {tick("max(claimed_at)")} from rota.run
@@ -42,17 +41,39 @@ where limits is not null and ready_at is distinct from {HELD} and ready_at is nu
 group by 1, 2
 """
 
-# This reads one index entry for each group, and then up to `most` of its runs.
 GROUPS = f"""
+select limits, least(count(*), %(most)s)::int, {tick("min(due_at)")} from rota.run where ready_at = {HELD} group by limits
+"""
+
+# This reads one index entry for each group.
+BETWEEN = f"""
 with recursive g as (
-  select min(limits) as limits from rota.run where ready_at = {HELD} and limits > %(after)s
+  select min(limits) as limits from rota.run where ready_at = {HELD} and limits > %(low)s and limits < %(high)s
   union all
-  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > g.limits) from g
+  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > g.limits and r.limits < %(high)s) from g
   where g.limits is not null
 )
-select limits, (select count(*)::int from (select from rota.run r where r.ready_at = {HELD} and r.limits = g.limits limit %(most)s) x),
-  (select {tick("r.due_at")} from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit 1)
-from g where limits is not null limit {MOST_GROUPS}
+select limits from g where limits is not null limit %(most)s
+"""
+
+GROUPS_IN = f"""
+select g.limits, x.held, {tick("x.since")} from unnest(%(gates)s::text[]) g(limits) cross join lateral (
+  select count(*)::int as held, min(due_at) as since from (
+    select due_at from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
+where x.held > 0
+"""
+
+WITHDRAW_GROUPS = f"""
+with x as materialized (
+  select job_id as id, scheduled_for as tick from rota.run
+  where limits = any(%(gates)s::text[]) and ready_at is distinct from {HELD} and ready_at is null and {IDLE}
+  order by 1, 2 for update skip locked
+)
+update rota.run r set ready_at = greatest(clock_timestamp(), r.retry_at), dispatch = 0, limits = null from x where {SAME_RUN}
+"""
+
+STATES = """
+update rota.limits l set state = x.state from jsonb_each(%(states)s) x(name, state) where l.name = x.name and l.name = any(%(names)s)
 """
 
 AHEAD = f"""
@@ -73,25 +94,33 @@ select distinct job_id::text from rota.run
 where job_id = any(%(ids)s::uuid[]) and ({state_that(is_under_way)} or state = 'waiting' and ready_at is null)
 """
 
-# A sweep reads the runs from a low watermark on, so the claim of a held run counts from here. If the limits of a run have changed, it
-# does not start, but passes them again (READY).
-ADMIT = f"""
+
+def _admit(order: str) -> str:
+    """SQL that starts the first runs of groups.
+
+    A sweep reads the runs from a low watermark on, so the claim of a held run counts from here. If the limits of a run have changed, it
+    does not start, but passes them again (READY).
+    """
+    return f"""
 with {LIVE_MEMBER},
 next as materialized (
   select r.* from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
     select job_id as id, scheduled_for as tick, queue, handler, tenant, args, limits from rota.run r
     where r.ready_at = {HELD} and r.limits = g.limits
-    order by r.due_at limit g.n for update skip locked) r
+    order by {order} limit g.n for update skip locked) r
 ),
 turn as materialized (
-  select id, tick, coalesce({gates("next", "id", alone("next"))} = limits collate "C", false) as starts from next
+  select id, tick, limits, coalesce({gates("next", "id", alone("next"))} = limits collate "C", false) as starts from next
 )
 update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
   scheduler = %(member)s, claimed_at = clock_timestamp(), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end
 from turn x where {SAME_RUN}
-returning dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100)
+returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100)
 """
+
+
+ADMIT, PROBE = _admit("r.due_at"), _admit("r.begun_at nulls first, r.due_at")
 
 
 class Admission(Shared):
@@ -102,8 +131,20 @@ class Admission(Shared):
         return [Slot(*row) for row in (yield Query(SLOTS))]
 
     @staticmethod
-    def lanes(most: int, after: str = "") -> Steps[list[HeldGroup]]:
-        return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most, "after": after}))]
+    def lanes(most: int) -> Steps[list[HeldGroup]]:
+        return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most}))]
+
+    @staticmethod
+    def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
+        return [gates for (gates,) in (yield Query(BETWEEN, {"low": low, "high": high, "most": most}))]
+
+    @staticmethod
+    def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
+        return [HeldGroup(*row) for row in (yield Query(GROUPS_IN, {"gates": list(gates), "most": most}))]
+
+    @staticmethod
+    def withdraw_groups(name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG004 - the gates have the name
+        yield Query(WITHDRAW_GROUPS, {"gates": list(gates)})
 
     @staticmethod
     def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
@@ -118,18 +159,17 @@ class Admission(Shared):
     def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
         """Starts held runs whose limits have room."""
         now = yield from self.lock_turns()
-        groups = yield from self.lanes(most, me.last_group)
-        turns = yield from next_turns(self, groups, {queue for _, queue in me.lanes}, now, most)
-        for name, state in turns.states.items():
-            yield Query("update rota.limits set state = %s where name = %s", [Jsonb(dict(state)), name])
+        turns = yield from look(self, me.bookmarks, {queue for _, queue in me.lanes}, now, most)
         rows = []
-        if turns.take:
-            numbers = {"groups": [group.limits for group in turns.take], "numbers": list(turns.take.values())}
-            rows = yield Query(ADMIT, {"member": me.member, **numbers})
-        found = [Dispatch(number, *run) for number, *run in rows if number]
-        full, again = len(groups) == MOST_GROUPS, len(found) < len(rows)
-        me.any_held, me.last_group = bool(groups or me.last_group), groups[-1].limits if full else ""
-        me.turn_at = time.monotonic() + (0.0 if full or again or len(rows) >= most else turns.wait)
-        if again:  # some runs have to pass their limits again
+        for statement, probing in ((ADMIT, False), (PROBE, True)):
+            if take := {group.limits: n for group, n in turns.take.items() if (group in turns.probes) == probing}:
+                rows += yield Query(statement, {"member": me.member, "groups": [*take], "numbers": [*take.values()]})
+        given = {Dispatch(number, *run): limits for limits, number, *run in rows if number}
+        found = yield from unless_paused(list(given))
+        if states := turns.states_after(given[run] for run in found):
+            yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
+        me.any_held = me.bookmarks.any_held
+        me.turn_at = time.monotonic() + (0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait)
+        if len(given) < len(rows):  # some runs have to pass their limits again
             me.any_ready, me.poll_at = True, 0.0
         return found

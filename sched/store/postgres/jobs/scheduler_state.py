@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import NAME
+from rota.sched.store.common.look import Bookmarks
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook
 
 if TYPE_CHECKING:
@@ -44,8 +45,7 @@ class SchedulerState:
     """Whether a schedule can continue, because its runs have ended."""
     turn_at: float = 0.0
     """The time when held runs may start next."""
-    last_group: str = ""
-    """The next look at held runs starts after this group."""
+    bookmarks: Bookmarks = field(default_factory=Bookmarks)
     poll_at: float = 0.0
     deep_at: float = 0.0
     whole_at: float = 0.0

@@ -1,0 +1,97 @@
+"""Turns stay fair if a limit has more keys than one look at held runs reads."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.model.edits import Pause
+from rota.sched.model.limits import Limit, PauseLimit, SetLimit
+from rota.sched.store.common.look import WINDOW
+from rota.sched.store.conformance.limits import _Gate
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rota.sched.store.conformance.testbed import House
+
+_MANY = WINDOW + 30
+
+
+def _submit(house: House, keys: Iterable[int], **job: Any) -> None:
+    house.submit(*(house.job(args=f'{{"n":{key}}}', **job) for key in keys))
+
+
+def _hold_all(gate: _Gate, name: str = "imports") -> int:
+    """Lets all runs reach their limit before the first one starts. Returns their number."""
+    gate.change(PauseLimit(name, None, "me"))
+    while gate.house.find("job", limit=1):
+        assert gate.claim() == []
+    return int(gate.change(PauseLimit(name, 0, "me"))[name]["held"])
+
+
+def _starts(gate: _Gate, number: int, *schedulers: int) -> Counter[int]:
+    """The keys of the next runs. Several schedulers take turns, and the runs end at once."""
+    found: Counter[int] = Counter()
+    for step in range(number):
+        gate.scheduler = schedulers[step % len(schedulers)] if schedulers else gate.scheduler
+        begun = gate.begin()
+        found.update(json.loads(run.args)["n"] for run in begun)
+        gate.end(*begun)
+        if found.total() >= number:
+            break
+    return found
+
+
+def test_each_of_very_many_keys_gets_a_turn_before_one_gets_its_second(house: House) -> None:
+    gate = _Gate(house, Limit("imports", running=55, key="n"))
+    _submit(house, [*range(1100), *[0, 1, 10] * 30])
+    assert _hold_all(gate) == 1190
+    assert _starts(gate, 1100) == Counter(range(1100))
+
+
+def test_many_keys_take_turns_across_queues_and_schedulers_by_their_weights(house: House) -> None:
+    house.queues = ["mail", "other"]
+    gate = _Gate(house, Limit("imports", running=7, key="n"))
+    gate.change(SetLimit("imports", key="50", weight=11))
+    _submit(house, [*range(1, _MANY)] * 3 + [50] * 30)
+    _submit(house, [0, 1, 77] * 20, queue="other")
+    _hold_all(gate)
+    turn = Counter(range(_MANY)) + Counter({50: 10})
+    assert _starts(gate, 2 * turn.total(), gate.scheduler, house.join()) == turn + turn
+
+
+def test_many_tenants_take_turns_behind_a_limit_without_a_key(house: House) -> None:
+    gate = _Gate(house, Limit("imports", running=10))
+    gate.change(SetLimit("queue:mail", running=1000))
+    house.submit(*(house.job(args=f'{{"n":{n}}}', tenant=f"t{n}") for n in [*range(_MANY)] * 2))
+    _hold_all(gate)
+    assert _starts(gate, _MANY) == Counter(range(_MANY))
+
+
+def test_a_key_starts_behind_many_paused_keys(house: House) -> None:
+    gate = _Gate(house, Limit("imports", running=5, key="n"))
+    for key in range(100, 100 + _MANY):
+        house.run(house.store.limits(PauseLimit("imports", None, "me", key=str(key))))
+    _submit(house, [*range(100, 100 + _MANY), *[999] * 20])
+    assert _starts(gate, 20) == Counter({999: 20})
+
+
+def test_many_keys_of_a_paused_queue_use_up_no_turns(house: House) -> None:
+    house.queues = ["mail", "other"]
+    gate = _Gate(house, Limit("imports", running=2, key="n"))
+    _submit(house, range(_MANY))
+    _submit(house, [999] * 2, queue="other")
+    _hold_all(gate)
+    house.change("mail", Pause("me", queue=True))
+    assert [run.queue for run in gate.claim()] == ["other"] * 2
+
+
+def test_each_of_many_tenants_fills_its_own_limit(house: House) -> None:
+    gate = _Gate(house)
+    for n in range(_MANY):
+        house.run(house.store.limits(SetLimit(f"tenant:t{n}", running=1)))
+    house.submit(*(house.job(tenant=f"t{n}") for n in [*range(_MANY)] * 2))
+    started = Counter(run.tenant for _ in range(3) for run in gate.claim())
+    assert started == Counter(f"t{n}" for n in range(_MANY))
