@@ -10,6 +10,7 @@ from rota.sched.model.circuit import SWEPT, key_row
 from rota.sched.model.groups import gates_in
 from rota.sched.model.limits import JOB
 from rota.sched.store.common.find_limits import find_limits
+from rota.sched.store.common.regate import without_outdated
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -59,8 +60,9 @@ def limits_of(
     return found
 
 
-def without_busy_jobs(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
-    """The groups whose jobs are all free. Locks these jobs."""
+def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
+    """The groups whose gates are up to date, and whose jobs are all free. Locks these jobs."""
+    groups = yield from without_outdated(store, groups)
     jobs = sorted({job for group in groups for job in group.jobs})
     free = (yield from store.free_jobs(jobs)) if jobs else set()
     return [group for group in groups if free.issuperset(group.jobs)]
@@ -73,7 +75,7 @@ def next_turns(
 
     This is for a store that reads all groups. `look.py` reads only those that are next.
     """
-    ours = yield from without_busy_jobs(store, [group for group in groups if group.queue in queues])
+    ours = yield from may_start(store, [group for group in groups if group.queue in queues])
     if not ours:
         return Turns({}, {}, AGAIN)
     limits = yield from limits_of(store, (group.limits for group in ours))

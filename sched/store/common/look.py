@@ -20,7 +20,7 @@ from rota.sched.model.circuit import NEVER
 from rota.sched.model.gauge import measure
 from rota.sched.model.groups import TENANT, HeldGroup, gates_in, place_of, queue_in, shared_in
 from rota.sched.model.limits import JOB
-from rota.sched.store.common.admission import Admitting, limits_of, without_busy_jobs
+from rota.sched.store.common.admission import Admitting, limits_of, may_start
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -171,7 +171,7 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
     for some, count in (([*full, *in_windows], max(weights, default=1) + 1), ([*short, *spares], most)):
         groups |= {group.limits: group for group in ((yield from store.held_in(some, count)) if some else ())}
     waiting = [groups.pop(head) for head in full if head in groups]
-    free = {group.limits: group for group in (yield from without_busy_jobs(store, list(groups.values())))}
+    free = {group.limits: group for group in (yield from may_start(store, list(groups.values())))}
 
     def among(gates: Iterable[str]) -> list[HeldGroup]:
         return [free[each] for each in gates if each in free]

@@ -13,6 +13,7 @@ from rota.sched.model.groups import gates_in
 from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed
 from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.limits import Limiting
+from rota.sched.store.common.regate import store_limits
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,7 +57,10 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
         return
     rows = {} if key is None else (yield from _sweep(store, limit, now))
     rows[row_name] = replace(old, state=circuit.state) if circuit.state or key is None else StoredLimit(row_name)
-    yield from store.write_limits(rows)
+    if name in known:
+        yield from store.write_limits(rows)
+    else:  # a new limit of a queue
+        yield from store_limits(store, {}, rows)
     if circuit.paused and circuit.state["until"] != old.state.get("until"):
         if key is None:
             yield from store.withdraw(name)

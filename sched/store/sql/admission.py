@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import cached_property
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
@@ -12,7 +11,7 @@ from rota.sched.model.admission import AGAIN, HeldGroup, Slot, Turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_under_way, states_that, takes_slot
 from rota.sched.store.common.find_limits import find_limits
-from rota.sched.store.common.look import Bookmarks, look
+from rota.sched.store.common.look import look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.claim import GOING
@@ -42,11 +41,6 @@ _PROBES = _HELD.order_by(None).order_by(_r.begun_at, _r.due_at)  # null comes fi
 
 class Admission(Base):
     """The runs that wait for their limits."""
-
-    @cached_property
-    def bookmarks(self) -> Bookmarks:
-        """What the scheduler of this process remembers between its looks at held runs."""
-        return Bookmarks()
 
     @staticmethod
     def occupied() -> Steps[list[Slot]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
@@ -10,6 +11,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Superseded
 from rota.sched.model.run import Run
 from rota.sched.store.base import BaseStore
+from rota.sched.store.common.look import Bookmarks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import Delete, locking, portions
 from rota.sched.store.sql.shared import Shared
@@ -57,6 +59,11 @@ class Base(BaseStore, Shared):
     """The queues that the latest claim skipped."""
     adjust: Callable[[datetime], datetime] = staticmethod(lambda now: now)
     """Replaces the time that the clock shows. Only for tests."""
+
+    @cached_property
+    def bookmarks(self) -> Bookmarks:
+        """What the scheduler of this process remembers between its looks at held runs."""
+        return Bookmarks()
 
     def now(self) -> Steps[str]:
         """The store's time."""

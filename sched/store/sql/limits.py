@@ -143,6 +143,7 @@ class Limits(Base):
         """Holds the runs that have limits. Returns the others."""
         limits = yield from self.gates_of(runs, new)
         yield from self.write(run.held(mine) for run in runs if (mine := limits[run.key]))
+        self.bookmarks.note(filter(None, limits.values()))
         return [run._replace(limits=None) for run in runs if not limits[run.key]]
 
     def gates_of(self, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:

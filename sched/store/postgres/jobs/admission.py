@@ -41,9 +41,22 @@ where limits is not null and ready_at is distinct from {HELD} and ready_at is nu
 group by 1, 2
 """
 
-GROUPS = f"""
-select limits, least(count(*), %(most)s)::int, {tick("min(due_at)")} from rota.run where ready_at = {HELD} group by limits
+_COUNTED = f"""
+select g.limits, x.held, {tick("x.since")} from g cross join lateral (
+  select count(*)::int as held, min(due_at) as since from (
+    select due_at from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
+where x.held > 0
 """
+
+# This reads one index entry for each group, and then up to `most` of its runs.
+GROUPS = f"""
+with recursive g as (
+  select min(limits) as limits from rota.run where ready_at = {HELD}
+  union all
+  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > g.limits) from g
+  where g.limits is not null
+)
+{_COUNTED}"""
 
 # This reads one index entry for each group.
 BETWEEN = f"""
@@ -56,12 +69,7 @@ with recursive g as (
 select limits from g where limits is not null limit %(most)s
 """
 
-GROUPS_IN = f"""
-select g.limits, x.held, {tick("x.since")} from unnest(%(gates)s::text[]) g(limits) cross join lateral (
-  select count(*)::int as held, min(due_at) as since from (
-    select due_at from rota.run r where r.ready_at = {HELD} and r.limits = g.limits order by r.due_at limit %(most)s) r) x
-where x.held > 0
-"""
+GROUPS_IN = f"with g(limits) as (select unnest(%(gates)s::text[])) {_COUNTED}"
 
 WITHDRAW_GROUPS = f"""
 with x as materialized (

@@ -129,9 +129,9 @@ live as (
     next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null then {HELD} end
   from (select *, {gates("gone", "id", "false")} as limits from gone offset 0) x
   on conflict do nothing
-  returning due_at, dispatch, job_id, scheduled_for, queue, handler, tenant
+  returning due_at, limits, dispatch, job_id, scheduled_for, queue, handler, tenant
 )
-select now(), due_at, {DISPATCH} from me left join live on true
+select now(), due_at, limits, {DISPATCH} from me left join live on true
 """
 
 READY = f"""
@@ -154,7 +154,7 @@ given as (
     limits = x.limits
   from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
 )
-select now(), was_ready, {DISPATCH} from me left join given on true
+select now(), was_ready, limits, {DISPATCH} from me left join given on true
 """
 
 
@@ -230,12 +230,13 @@ def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int) -> Ste
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
     now, *_ = rows[0]
-    taken = [(Dispatch(*run), due_at) for _, due_at, *run in rows if due_at is not None]
+    taken = [(Dispatch(*run), due_at) for _, due_at, _, *run in rows if due_at is not None]
     book.walked(walk, [((partition_of(run.job_id), run.queue), due_at) for run, due_at in taken], now, limit, per_lane)
     me.moved = me.moved or bool(taken)
     me.taken += [run for run, _ in taken if run.dispatch]
     if any(not run.dispatch for run, _ in taken):  # held runs have no number
         me.any_held, me.turn_at = True, 0.0
+        me.bookmarks.note(limits for _, _, limits, *_ in rows if limits)
 
 
 def _lanes(walk: Walk) -> dict[str, str]:
