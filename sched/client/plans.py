@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, Unreachable
 from rota.sched.base.ids import id_range, split_run
 from rota.sched.client.explain import explain
+from rota.sched.client.show import showing
 from rota.sched.store.transaction import Transaction
 from rota.sched.store.views import JobView
 
@@ -69,13 +70,14 @@ def explaining(store: Store, target: str) -> Plan[list[Reason]]:
     """Explains a job or run. A full id always gets an explanation, even if the store does not know it."""
     job, tick = split_run(target)
     try:
-        view = yield from single(store.show(job, tick))
+        view = yield from showing(store, job, tick)
     except NotFound:
         span = id_range(job)
         if tick or span is None or span.low != span.high:
             raise
         view = JobView(span.low, None)
-    return explain(view, (yield from single(store.status())), target)
+    schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
+    return explain(view, (yield from single(store.status())), target, schedule)
 
 
 def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.ids import split_run
 from rota.sched.client import lists, plans
 from rota.sched.client.base import Base, listing, request
+from rota.sched.client.show import showing
 from rota.sched.client.wait import waiting
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ class ReadMethods(Base):
         Raises:
             NotFound: the job does not exist.
         """
-        return (yield from plans.single(self.store.show(*split_run(target))))
+        return (yield from showing(self.store, *split_run(target)))
 
     @listing
     def jobs(

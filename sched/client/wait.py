@@ -14,9 +14,10 @@ from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import NotMigrated, ResultLost, RotaError, RunFailed, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, short, split_run
 from rota.sched.client.plans import explaining
+from rota.sched.client.show import showing
 from rota.sched.model.job import JobRef
 from rota.sched.store.transaction import Steps, transaction
-from rota.sched.store.views import Filter
+from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from rota.sched.model.job import ResultType
     from rota.sched.model.policy import Duration
     from rota.sched.store.protocol import Store
-    from rota.sched.store.views import JobView, Row
+    from rota.sched.store.views import Row
 
 FIRST, LONGEST = 0.05, 1.0
 """The first and the longest pause between two looks, in seconds. Each pause is twice as long as the one before."""
@@ -43,12 +44,16 @@ def waiting(
     if handler is not None and not hasattr(handler, "returns"):
         raise UsageError(f"handler is {quoted(handler)}: give the function below @app.handler, or leave it out")
     end = math.inf if timeout is None else time.monotonic() + seconds(timeout, "timeout")
-    which, pause = None, FIRST
+    which, view, pause = None, JobView(job, None), FIRST
     while True:
         outage, ended = None, []
         try:
-            which = which or _run_of((yield store.show(job, tick, past=2)), tick)
-            ended = yield _ended(store, which)
+            if which is None or (tick and view.job):  # a tick that is no run yet can be skipped within a series
+                view = yield from showing(store, view.id, tick, past=2)
+                which = _run_of(view, tick)
+            ended = (yield _ended(store, which)) or [
+                row for row in view.history if tick and row["outcome"] == "skipped"
+            ]
         except NotMigrated:
             raise
         except Unreachable as error:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rota.sched.timing.schedule import Schedule
 
-_RULES = ("cron", "every", "tz", "dst_gap", "dst_overlap", "start", "end", "exclude")
+RULES = ("cron", "every", "tz", "dst_gap", "dst_overlap", "start", "end", "exclude")
 """The fields of a schedule that determine its ticks. The other fields determine how the ticks are handled."""
 
 
@@ -72,7 +72,7 @@ def amend(old: Schedule | None, new: Schedule, job_id: str, place: Place, now: d
 
     Raises Exhausted if the new schedule has no tick, or if the job has already used up the new `max_runs`.
     """
-    if old is not None and all(getattr(old, name) == getattr(new, name) for name in _RULES):
+    if old is not None and all(getattr(old, name) == getattr(new, name) for name in RULES):
         due = _due_again(old, new, job_id, place, now)
         return Amended(Advance((), (), place.cursor, due, place.missed), left=_left(old, new, place.left, 0), kept=True)
     settled, ready = _settle(old, job_id, place, now)

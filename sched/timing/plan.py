@@ -29,6 +29,8 @@ PER_CLAIM = 100
 """The largest number of ticks of one job that a claim turns into runs. The next claim continues with the rest."""
 GRACE = 60.0
 """The default grace in seconds. It applies if the policy can skip late ticks, and decides whether a run counts as caught up."""
+SERIES = "from this one to"
+"""History describes several skipped ticks with these words, and `series_end` reads them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,12 @@ class Skipped:
         if self.count == 1:
             return f"{self.reason}: this tick was skipped ({self.why})"
         many = "all ticks (too many to count)" if self.count is None else f"{self.count} ticks"
-        return f"{self.reason}: {many} from this one to {rfc3339(self.last)} were skipped ({self.why})"
+        return f"{self.reason}: {many} {SERIES} {rfc3339(self.last)} were skipped ({self.why})"
+
+
+def series_end(text: str) -> str | None:
+    """The last tick of the range that `Skipped.text` describes. None for a single tick."""
+    return text.partition(f" {SERIES} ")[2].partition(" ")[0] or None
 
 
 class NewRun(NamedTuple):

@@ -1,0 +1,81 @@
+"""Reads a job, or one of its ticks. This is a plan (`sched/client/plans.py`).
+
+History has one row for a series of skipped ticks, under the first of them. This finds that row for each of the others, too.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import NotFound
+from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.run import shifted
+from rota.sched.store.views import Filter, JobView
+from rota.sched.timing.edit import RULES
+from rota.sched.timing.plan import SERIES, series_end
+from rota.sched.timing.ticks import next_tick
+
+if TYPE_CHECKING:
+    from rota.sched.client.plans import Plan
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.views import Row
+    from rota.sched.timing.schedule import Schedule
+
+_WITHIN = (600.0, 86_400.0, None)
+"""A series is searched among the rows that ended this many seconds after the tick, so that a long history is seldom read."""
+
+
+def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Plan[JobView]:
+    """As `Store.show`, but also knows ticks without a row: skipped ones, and due ones that wait behind the job's next tick."""
+    try:
+        view: JobView = yield store.show(job, tick, past)
+    except NotFound:
+        if tick is None:
+            raise
+        whole: JobView = yield store.show(job, None, 1)
+        if row := (yield from _skipped(store, whole, tick)):
+            return JobView(whole.id, None, history=[row])
+        if whole.job and _is_to_come(whole.job, tick) and tick <= (yield store.status()).now:
+            return JobView(whole.id, whole.job)
+        raise
+    return view
+
+
+def _skipped(store: Store, view: JobView, tick: str) -> Plan[Row | None]:
+    """The row of history for a tick within a skipped series."""
+    since = datetime.fromisoformat(tick)
+    for seconds in _WITHIN:
+        until = None if seconds is None else datetime.fromisoformat(shifted(tick, seconds))
+        which = Filter(job=view.id, state="skipped", error=SERIES, since=since, until=until, limit=None)
+        for row in (yield store.find("history", which)).rows:
+            first, last = row["scheduled_for"], series_end(row["reason"])
+            if last and first < tick <= last:
+                if not _in_series(view.job, first, tick, last):
+                    return None
+                reason = row["reason"].replace("from this one", f"from {first}")
+                return {**row, "scheduled_for": tick, "due_at": tick, "reason": reason}
+        since = until or since
+    return None
+
+
+def _in_series(job: Row | None, first: str, tick: str, last: str) -> bool:
+    """Whether a time within a series is one of its ticks. Any is, if the store no longer has the schedule of that time."""
+    if job is None or not isinstance(job["schedule"], dict):
+        return True
+    fields = {name: job["schedule"].get(name) for name in RULES}
+    for change in reversed(job["changes"]):
+        if change["at"] >= last:
+            fields |= {name: value for name, value in (change.get("from") or {}).items() if name in RULES}
+    schedule = stored_schedule({name: value for name, value in fields.items() if value is not None})
+    return schedule is None or not _is_tick(schedule, last, first) or _is_tick(schedule, tick, first)
+
+
+def _is_to_come(job: Row, tick: str) -> bool:
+    schedule = stored_schedule(job["schedule"])
+    return schedule is not None and tick > job["scheduled_for"] and _is_tick(schedule, tick, job["scheduled_for"])
+
+
+def _is_tick(schedule: Schedule, tick: str, anchor: str) -> bool:
+    at = datetime.fromisoformat(tick)
+    return next_tick(schedule, at - timedelta.resolution, datetime.fromisoformat(anchor)) == at

@@ -1,0 +1,121 @@
+"""`explain` names every cause of a wait and knows each skipped tick. The sandbox provides the store and the clock."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+from rota import App, Limit, cron, every
+from rota.sched.base.errors import NotFound, RunFailed, TimedOut
+from rota.sched.client.explain import explain
+from rota.sched.model.limits import PauseLimit, SetLimit
+from rota.testing import Sandbox
+
+app = App("pay")
+
+
+@app.handler(limit=Limit("bank", running=1))
+def transfer() -> None: ...
+
+
+@app.handler
+def report() -> None: ...
+
+
+@pytest.fixture
+def box():
+    with Sandbox(app, datetime(2030, 1, 1, tzinfo=UTC)) as box:
+        yield box
+
+
+def change_limit(box, change):
+    box.client.run(box.client.store.limits(change))
+
+
+@pytest.fixture
+def held(box):
+    """The id of a job that a paused limit holds."""
+    change_limit(box, PauseLimit("bank", None, "ops"))
+    job = box.client.submit(transfer.call()).id
+    box.run_due()
+    return job
+
+
+def test_every_cause_of_a_held_run_is_named_and_pauses_come_first(box, held):
+    box.client.pause_queue("pay")
+    status = replace(box.client.status(), degraded=["no_scheduler", "no_worker"])
+    assert [reason.remedy for reason in explain(box.client.get(held), status, held)] == [
+        "rota resume --queue pay",
+        "rota limits resume bank",
+        "rota scheduler",
+        "rota worker MODULE:app --queue pay",
+    ]
+
+
+def test_a_rate_has_the_remedy_of_a_rate(box):
+    change_limit(box, SetLimit("bank", rate="1/h"))
+    jobs = box.client.submit_many([transfer.call()] * 2)
+    box.run_due()
+    remedies = {box.client.explain(job.id)[0].remedy for job in jobs}
+    assert remedies == {"", "rota limits set bank --rate N/s"}
+
+
+def test_both_pauses_of_a_job_are_named(box):
+    box.client.submit(report.call(), every("1h"), name="hourly")
+    box.client.pause("hourly")
+    box.client.pause_queue("pay")
+    assert [each.remedy for each in box.client.explain("hourly")] == ["rota resume hourly", "rota resume --queue pay"]
+
+
+def test_no_scheduler_is_blamed_for_a_limit_or_a_pause(box, held):
+    box.client.pause_queue("pay")
+    plain = box.client.submit(report.call()).id
+    box.advance("1h")
+    change_limit(box, PauseLimit("bank", 0, ""))
+    box.client.resume_queue("pay")
+    box.run_due()
+    (limited,), (paused,) = box.client.explain(held), box.client.explain(plain)
+    assert (limited.code, paused.code) == ("ran_late", "ran_late")
+    assert "limit bank" in limited.text
+    assert "scheduler" not in limited.text + paused.text
+
+
+@pytest.mark.usefixtures("held")
+def test_no_trigger_is_offered_where_overlap_refuses_it(box):
+    box.client.submit(transfer.call(), every("1h", overlap="skip"), name="hourly")
+    box.advance("90m")
+    reasons = box.client.explain("hourly")
+    assert [(each.code, each.remedy) for each in reasons] == [("held", "rota limits resume bank"), ("not_due", "")]
+
+
+def test_a_run_that_an_old_worker_has_deferred_needs_newer_code(box, held):
+    view = box.client.get(held)
+    entry = {"type": "UnknownArgument", "message": "no argument 'iban'", "interruption": True}
+    view.runs[0] |= {"errors": [entry], "unknown_since": view.runs[0]["due_at"]}
+    assert [each.code for each in explain(view, box.client.status(), held)] == ["held", "unknown_argument"]
+
+
+@pytest.mark.parametrize("when", [cron("0 2 * * *"), every("1d", start="2030-01-01T02:00:00Z")], ids=["cron", "every"])
+@pytest.mark.parametrize("edited", [False, True])
+def test_each_tick_of_a_skipped_series_is_known(box, when, edited):
+    client = box.client
+    client.submit(report.call(), when, name="nightly")
+    client.pause("nightly", by="ops")
+    box.advance("5d")
+    assert client.explain("nightly@2030-01-03T02:00:00Z")[0].code == "paused"
+    with pytest.raises(TimedOut, match="ops paused it"):
+        client.wait("nightly@2030-01-03T02:00:00Z", timeout=0)
+    if edited:
+        client.update("nightly", cron("0 3 * * *"))
+    client.resume("nightly")
+    box.run_due()
+    for day in range(1, 5):
+        tick = f"nightly@2030-01-0{day}T02:00:00Z"
+        (reason,) = client.explain(tick)
+        assert (reason.code, f"run of 2030-01-0{day} 02:00" in reason.text) == ("skipped", True)
+        assert reason.remedy == ("" if edited else "rota update nightly --misfire run_all")
+        with pytest.raises(RunFailed, match="its outcome is skipped"):
+            client.wait(tick, timeout=0)
+    with pytest.raises(NotFound, match="has no run at"):
+        client.explain("nightly@2030-01-02T03:00:00Z")
