@@ -113,12 +113,8 @@ def _more_room(run: Row, cause: Row) -> str:
     """The command that lets a run pass a limit."""
     limit, why, key = cause["limit"], cause["why"], cause.get("key")
     of_key = f" --key={shlex.quote(key)}" if key is not None else ""
-    if cause.get("paused") == "key":
-        return f"rota limits resume {limit}{of_key}"
-    if why.startswith(("paused", "its breaker")):
-        return f"rota limits resume {limit}"
-    if why.endswith("whether the service is back"):
-        return f"rota limits resume {limit}{of_key}"
+    if cause.get("paused") or why.startswith(("paused", "its breaker")):
+        return f"rota limits resume {limit}{of_key if cause.get('paused') == 'key' else ''}"
     if why.startswith("the runs before it"):
         return f"{serve(run['queue'])} --concurrency N"
     if why.startswith("its rate"):
