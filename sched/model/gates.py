@@ -25,7 +25,12 @@ KEY_JSON = KEY_LIMIT + len('"~"') + DIGEST
 GATES_LIMIT = 640
 """The most characters of a run's limits that the SQL store can index. A limit of each kind fits, with the longest names and keys."""
 JOB = "job:"
-"""The prefix of the limit of a single job, which has one run at a time. It comes from the overlap policy."""
+"""The prefix of a gate that is open while a job has no run under way.
+
+That is the run's own job if its runs must not overlap, or else the job that it replaces (`Policy.after`).
+"""
+JOB_ID = r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
+"""The id of a job, as a regular expression of Python and of Postgres. A policy that someone has edited can have anything else."""
 
 ESCAPED = r'[\x00-\x1f"\\]'
 """The characters that JSON escapes, as a regular expression of Python and of Postgres."""
@@ -131,18 +136,32 @@ class StoredLimit:
 def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None:
     """The queue of a run, and the limits that it has to pass, each with its key, as JSON text. None if there are no limits.
 
-    run: has the columns `job_id`, `queue`, `handler`, `tenant` and `args`.
+    run: has the columns `job_id`, `queue`, `handler`, `tenant`, `args` and `policy`.
     alone: the runs of its job must not overlap.
     """
     mine = [each for each in limits if each.covers(run.queue, run.handler, run.tenant)]
     found = [_gate(each, run) for each in sorted(mine, key=lambda each: (":" in each.name, each.name))]
-    found += [[f"{JOB}{run.job_id}", ""]] if alone else []
+    if job := run.job_id if alone else _replaced(getattr(run, "policy", None)):
+        found.append([f"{JOB}{job}", ""])
     if not found:
         return None
     # Only a handler with several limits can exceed the column, and only if nearly all names have their greatest length.
     while len(text := _json([run.queue, *found])) > GATES_LIMIT and len(found) > 1 and ":" not in found[1][0]:
         del found[1]
     return text
+
+
+def _replaced(policy: str | None) -> str | None:
+    """The job for which a run with this policy (JSON text) waits."""
+    with suppress(ValueError, RecursionError, AttributeError, TypeError):
+        found = policy and re.fullmatch(JOB_ID, json.loads(policy).get("after"))
+        return found[0] if found else None
+    return None
+
+
+def is_alone(run: Any) -> bool:
+    """Whether the gates of a run say that it must not overlap others of its job."""
+    return f'["{JOB}{run.job_id}"' in (run.limits or "")
 
 
 def _gate(limit: StoredLimit, run: Any) -> list[str]:
@@ -154,7 +173,7 @@ def _json(value: object) -> str:
 
 
 def only_alone(limits: str) -> bool:
-    """Whether a run has no limits except that it must not overlap others of its job."""
+    """Whether a run has no limits except that it waits for a job."""
     return all(name.startswith(JOB) for name, _ in json.loads(limits)[1:])
 
 

@@ -11,6 +11,13 @@ from rota.sched.timing.schedule import Schedule, When
 
 KEY_SECONDS = 7 * 86_400
 """The lifetime of an idempotency key, in seconds."""
+KEY_RECHECK_SECONDS = 86_400
+"""Housekeeping looks at a key this long after it has expired. It deletes the key, unless its job is still there, alive or dead.
+
+Such a key expires anew at that moment. So it counts only for `keep` and `replace`, and is looked at once a day.
+"""
+REPLACED = "replaced jobs"
+"""The scope of the marks of replaced jobs, among the keys. A mark has the job's id as its key, and its replacement as its request."""
 FORMER = "former names"
 """The scope under which stores keep the names of ended schedules, among the keys. No sender has it."""
 FORMER_SECONDS = 14 * 86_400
@@ -21,8 +28,13 @@ OnConflict = Literal["refuse", "keep", "replace"]
 
 refuse: returns the job if its request was the same, and raises Conflict otherwise. This counts for KEY_SECONDS.
 keep: returns the job if it has not ended, even if its request differs. Otherwise stores the new one.
-replace: cancels the job if it has not started, and stores the new one.
+replace: cancels the job, and stores the new one. A running attempt ends first, and the job gets no other.
 """
+
+
+def replacing(by: str) -> tuple[str, str]:
+    """Who cancels a replaced job, and why. `by` is the id of its replacement."""
+    return f"job {by}", "it has the same key, and replaces this one"
 
 
 class ResultType(Protocol):

@@ -91,6 +91,7 @@ class Policy:
     expect: the time within which a schedule has to succeed again, in seconds (`rota.sched.model.expect`).
     trace: the `traceparent` of the submitting code (`rota.sched.base.tracing`).
     app: the app whose code declares the schedule (`rota.sched.client.apply`).
+    after: the job that had this one's key and was running. No run begins before it has ended (`rota.sched.store.common.on_conflict`).
     """
 
     retry: Mapping[str, Any] | None = None
@@ -99,6 +100,7 @@ class Policy:
     expect: float | None = None
     trace: str | None = None
     app: str | None = None
+    after: str | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY
@@ -113,10 +115,10 @@ class Policy:
         value = {} if value is None else value
         if not isinstance(value, dict):
             raise UsageError(f"a job's policy is {quoted(value)}: give an object with {', '.join(OWN)}")
-        own = {name: each for name, each in value.items() if name not in {"trace", "app"}}
+        own = {name: each for name, each in value.items() if name not in {"trace", "app", "after"}}
         if unknown := set(own) - set(OWN):
             raise UsageError(f"a job's policy has no field {min(unknown)!r}: use {', '.join(OWN)}")
-        return replace(policy(**own), trace=checked(value.get("trace")), app=value.get("app"))
+        return replace(policy(**own), trace=checked(value.get("trace")), app=value.get("app"), after=value.get("after"))
 
     def retrying(self, handlers: Retry) -> Retry:
         """Returns the retry policy that applies: the job's numbers, and the rest from the handler's policy."""

@@ -95,6 +95,35 @@ def test_a_serialization_failure_reaches_the_caller_as_its_own_statements_raise_
 
 
 @on(POSTGRES)
+def test_a_job_that_fails_before_its_replacement_is_committed_is_not_retried(place, client):
+    house, (scheduler, worker, *_) = place.house, place.house.started()
+    old = client.submit(send.call(1), key="a")
+    (begun,) = house.begin(worker, *house.claim(scheduler))
+    with place.engine.begin() as connection:
+        new = client.submit(send.call(2), key="a", on_conflict="replace", connection=connection)
+        assert house.run(place.store.settle([End(begun.key, begun.fence, "retry", seconds=3600)])) == {}
+    assert [each.job_id for _ in range(2) for each in house.claim(scheduler)] == [new.id]
+    assert house.outcomes(old.id) == ["cancelled"]
+
+
+@on_every_store
+def test_a_replacement_that_is_rolled_back_leaves_the_running_job_its_retries(place, client):
+    house, (scheduler, worker, *_) = place.house, place.house.started()
+    old = client.submit(send.call(1), key="a")
+    (begun,) = house.begin(worker, *house.claim(scheduler))
+    with place.engine.connect() as connection:
+        client.submit(send.call(2), key="a", on_conflict="replace", connection=connection)
+        connection.rollback()
+    house.run(place.store.settle([End(begun.key, begun.fence, "retry", redispatch=True)]))
+    (begun,) = house.begin(worker, *house.claim(scheduler))
+    with place.engine.begin() as connection:
+        new = client.submit(send.call(2), key="a", on_conflict="replace", connection=connection)
+    assert house.claim(scheduler) == []
+    house.run(place.store.settle([End(begun.key, begun.fence, "retry", redispatch=True)]))
+    assert ([each.job_id for each in house.claim(scheduler)], house.outcomes(old.id)) == ([new.id], ["cancelled"])
+
+
+@on(POSTGRES)
 def test_an_old_snapshot_does_not_keep_a_job_that_has_ended(place, client):
     """The caller would believe that a job follows its commit."""
     first = client.submit(send.call(), key="a")

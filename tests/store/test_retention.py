@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import psycopg
 import pytest
 from rota.sched.model.attempts import End
-from rota.sched.model.job import KEY_SECONDS
+from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
 from rota.sched.store import open_store
 from rota.sched.store.conformance import House
 from rota.sched.store.postgres.create_history_days import make_history
@@ -130,7 +130,9 @@ def test_missing_days_can_be_created_concurrently(house):
 def test_expired_keys_are_deleted_in_batches(house, monkeypatch):
     monkeypatch.setattr(drop_old_history, "KEYS_AT_ONCE", 2)
     house.submit(*(house.job(key=f"k{n}") for n in range(5)))
-    house.bed.pass_time(KEY_SECONDS)
+    for row in house.find("job"):
+        house.cancel(row["id"])
+    house.bed.pass_time(KEY_SECONDS + KEY_RECHECK_SECONDS)
     house.submit(house.job(key="kept"))
     again(house)
     assert house.sql("select key from rota.key") == [("kept",)]

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
 from rota.sched.model.circuit import SWEPT, key_row
+from rota.sched.model.gates import JOB
 from rota.sched.model.groups import gates_in
-from rota.sched.model.limits import JOB
 from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.regate import without_outdated
 
@@ -96,3 +96,12 @@ def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
             known, now = (yield from limits_of(store, [limits])), (yield from store.clock())
             found = held_by(known, (yield from store.occupied()), HeldGroup(limits, 1, due_at), now)
             run["waits"] = {**found, "ahead": (yield from store.ahead(limits, due_at, COUNTED))}
+            _name_replaced(run)
+
+
+def _name_replaced(run: Row) -> None:
+    """Corrects the cause `overlap` of a run whose last gate is that of another job, which it replaces."""
+    other = str(run["limits"][-1][0]).removeprefix(JOB)
+    for cause in (run["waits"], *run["waits"].get("all", ())):
+        if cause["limit"] == "overlap" and other != run["job_id"]:
+            cause.update(limit="replaced", why=f"job {other}, which it replaces, has to end its attempt")

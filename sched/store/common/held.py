@@ -59,7 +59,7 @@ def take_back(store: Holding, job_id: str) -> Steps[bool]:
 
 def _is_tick(store: Holding, run: Row) -> Steps[bool]:
     """Whether a run shows that it belongs to a schedule. The only run of an ended schedule may not, and is like a one-off job."""
-    takes_turns = any(gate[0].startswith(JOB) for gate in (run["limits"] or [])[1:])
+    takes_turns = any(gate[0] == JOB + run["job_id"] for gate in (run["limits"] or [])[1:])
     if takes_turns or run["catchup"] or run["missed"] or {"app", "expect"} & set(run["policy"] or ()):
         return True
     kinds: tuple[RowKind, ...] = ("job", "run", "dead", "history")

@@ -2,15 +2,22 @@
 
 The row of the key is locked first, and the job that has it is read afterwards, in a statement of its own. So of several submits at
 the same time, each sees the job of the one before.
+
+A replaced job may be running, or dead. The submit does not write to its run, because a caller's open transaction would then hold up
+the end of that attempt. It leaves two marks among the keys instead:
+
+- One says that the job is replaced. The store begins no further attempt of it, and cancels its run as soon as that waits again.
+- The other names the running job of the key. Each new job of the key is held until that job has ended (`Policy.after`).
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.ids import IdRange
 from rota.sched.model.edits import Cancel
-from rota.sched.model.job import JobRef
+from rota.sched.model.job import REPLACED, JobRef, replacing
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,7 +31,7 @@ class Keys(Protocol):
     """The statements that a store provides for `take_key`."""
 
     def lock_key(self, job: NewJob) -> Steps[str | None]:
-        """Locks the key of a new job. Returns the id of the job that has it. None if the key is free."""
+        """Locks the key of a new job. Returns the id of the job that has it, even if it has expired. None if the key is free."""
 
     def free_key(self, job: NewJob) -> Steps[None]:
         """Frees the locked key of a new job."""
@@ -39,13 +46,51 @@ class Keys(Protocol):
         """As in `Changing`."""
 
 
-def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None]:
-    """Frees the key for a new job. Returns a reference instead if the job must not be stored.
+class MarkedKeys(Keys, Protocol):
+    """The statements that a store provides for `take_over`."""
+
+    def is_there(self, job_id: str) -> Steps[bool]:
+        """Whether a job has not ended, or has a dead run."""
+
+    def mark(self, scope: str, key: str, job_id: str, request: str) -> Steps[None]:
+        """Stores a key that has already expired, so that it lasts only as long as its job."""
+
+    def marked(self, scope: str, key: str) -> Steps[str | None]:
+        """The job of a mark. None if there is no such mark."""
+
+
+def take_over(store: MarkedKeys, job: NewJob, *, repeated: bool) -> Steps[JobRef | NewJob]:
+    """Frees the key for a new job, and returns the job to store. Returns a reference instead if it must not be stored.
 
     repeated: an earlier try may have stored the job. Another submit may have replaced it since, and must not be undone.
     """
     if job.on_conflict == "refuse":
-        return None
+        return job
+    former = yield from _free(store, job, repeated=repeated)
+    if isinstance(former, JobRef):
+        return former
+    running, key = f"running job of {job.scope}", str(job.key)
+    if former is not None and (yield from store.is_there(former)):
+        yield from store.cancel(
+            former, None, Cancel(*replacing(job.id))
+        )  # a pause may just have turned its run into a job
+        yield from store.mark(REPLACED, former, former, job.id)
+        if (yield from store.has_future(former)):
+            yield from store.mark(running, key, former, "")
+    before = yield from store.marked(running, key)
+    if before is None or not (yield from store.has_future(before)):
+        return job
+    return job._replace(policy=replace(job.policy, after=before))
+
+
+def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None]:
+    """The same as `take_over`, for stores of other people that have no marks. Returns None if the job is to be stored."""
+    former = None if job.on_conflict == "refuse" else (yield from _free(store, job, repeated=repeated))
+    return former if isinstance(former, JobRef) else None
+
+
+def _free(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | str | None]:
+    """Frees the key, and returns the id of the job that is replaced, if any. Returns a reference if the key stays taken."""
     if repeated and (yield from store.jobs_between(IdRange(job.id, job.id))):
         return JobRef(job.id, duplicate=False)
     known = yield from store.lock_key(job)
@@ -54,6 +99,6 @@ def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None
     if known == job.id or (job.on_conflict == "keep" and (yield from store.has_future(known))):
         return JobRef(known, duplicate=True)
     if job.on_conflict == "replace":
-        yield from store.cancel(known, None, Cancel(f"job {job.id}", "it has the same key, and replaces this one"))
+        yield from store.cancel(known, None, Cancel(*replacing(job.id)))
     yield from store.free_key(job)
-    return None
+    return known if job.on_conflict == "replace" else None

@@ -17,12 +17,16 @@ without waiting. For readable failures, call `pytest.register_assert_rewrite` wi
 """
 
 from rota.sched.store.conformance.access import *
+from rota.sched.store.conformance.apply import *
 from rota.sched.store.conformance.begin_and_end import *
+from rota.sched.store.conformance.breakers import *
 from rota.sched.store.conformance.buffers import *
 from rota.sched.store.conformance.changes import *
 from rota.sched.store.conformance.claim import *
 from rota.sched.store.conformance.dead import *
+from rota.sched.store.conformance.declarations import *
 from rota.sched.store.conformance.events import *
+from rota.sched.store.conformance.held import *
 from rota.sched.store.conformance.limits import *
 from rota.sched.store.conformance.membership import *
 from rota.sched.store.conformance.names import *
@@ -30,5 +34,7 @@ from rota.sched.store.conformance.old_workers import *
 from rota.sched.store.conformance.overdue import *
 from rota.sched.store.conformance.overlap import *
 from rota.sched.store.conformance.reading import *
+from rota.sched.store.conformance.replace import *
 from rota.sched.store.conformance.submit import *
 from rota.sched.store.conformance.testbed import *
+from rota.sched.store.conformance.turns import *

@@ -177,6 +177,9 @@ def test_replace_cancels_the_job_that_has_the_key_unless_it_has_started(house: H
         assert house.begin(worker, *dispatches) == []
     else:
         assert house.outcomes(first.id) == ["succeeded"] * (how_far == "ended")
+    if how_far == "running":
+        assert house.claim(scheduler) == []
+        house.run(house.store.settle([End(begun[0].key, begun[0].fence, "succeeded")]))
     (dispatch,) = house.claim(scheduler)
     assert (dispatch.job_id, house.args_of(dispatch)) == (second.id, {"n": 2})
 

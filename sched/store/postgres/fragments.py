@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Death
-from rota.sched.model.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
+from rota.sched.model.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
 from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.run import KEPT
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
@@ -133,11 +133,13 @@ def gates(run: str, job_id: str, alone: str) -> str:
 
     alone: whether the runs of its job must not overlap.
     """
-    return f"""case when {alone} or exists (select from rota.limits) then (
+    after = f"{run}.policy ->> 'after' ~ '{JOB_ID}'"
+    return f"""case when {alone} or {after} or exists (select from rota.limits) then (
     select (jsonb_build_array({run}.queue) || jsonb_agg(jsonb_build_array(name, key) order by kind, name collate "C"))::text from (
       select l.name, {key_of(run)} as key, (strpos(l.name, ':') > 0)::int as kind
       from rota.limits l where {covers(run)}
-      union all select '{JOB}' || {job_id}, '', 2 where {alone}) g) end"""
+      union all select '{JOB}' || case when {alone} then {job_id}::text else {run}.policy ->> 'after' end, '', 2
+      where {alone} or {after}) g) end"""
 
 
 ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
@@ -150,7 +152,7 @@ def alone(run: str) -> str:
     Once a schedule has ended, only its runs know that they take turns: this run, or those that are held.
     """
     return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
-      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}') > 0
+      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}' || o.job_id) > 0
         and (o.state = 'held' or o.scheduled_for = {run}.tick)))"""
 
 

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.admission import AGAIN, HeldGroup, Slot, Turns
 from rota.sched.model.run import Run
-from rota.sched.model.states import is_under_way, states_that, takes_slot
+from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
 from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.look import look
 from rota.sched.store.sql import tables as t
@@ -17,6 +17,7 @@ from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.claim import GOING
 from rota.sched.store.sql.held import unless_paused
 from rota.sched.store.sql.primary import portions
+from rota.sched.store.sql.replaced import replacements, without_replaced
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -46,15 +47,20 @@ class Admission(Base):
     def occupied() -> Steps[list[Slot]]:
         return [Slot(limits, state == "running", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
 
-    @staticmethod
-    def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
+    def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
         jobs = sa.select(t.job.c.id).where(t.job.c.id.in_(ids))
         locked = {job_id for (job_id,) in (yield Query(jobs))} - {
             job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
         }
         under_way = _r.state.in_(states_that(is_under_way))
         busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
-        return {*ids} - locked - {job_id for (job_id,) in (yield Query(busy))}
+        taken = {job_id for (job_id,) in (yield Query(busy))}
+        if replaced := (
+            yield from replacements(taken)
+        ):  # their attempts may have ended before the replacement was committed
+            runs = yield from self.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
+            yield from self.write((yield from without_replaced(runs, (yield from self.now()))).values())
+        return {*ids} - locked - taken
 
     @staticmethod
     def ahead(limits: str, due_at: str, most: int) -> Steps[int]:

@@ -10,6 +10,7 @@ from rota.sched.model.attempts import Begins, End, Standing
 from rota.sched.model.run import Run, pause_without_handler, shifted, unknown_to_worker, with_limits
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.replaced import without_replaced
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -31,6 +32,8 @@ class BeginAndEnd(Base):
         yield from self.check_live(member)
         runs, locked = yield from self.free_runs_of([key for key, _ in refs])
         now = yield from self.now()
+        replaced = yield from without_replaced(runs.values(), now)
+        runs |= replaced
         ready, late, unknown = [], [], []
         for key, dispatch in refs:
             run = runs.get(key)
@@ -47,7 +50,7 @@ class BeginAndEnd(Base):
         missing = yield from self._lack(
             [run for run, dispatch in unknown if run.dispatch == dispatch], now, unknown_after
         )
-        yield from self.write([*begun, *late, *missing])
+        yield from self.write([*begun, *late, *missing, *replaced.values()])
         runs |= {run.key: run for run in (*begun, *late, *missing)}
         taken = {run.key for run in begun}
         refused = yield from self._standings([key for key, _ in refs if key not in taken], runs | locked, now)
@@ -83,8 +86,8 @@ class BeginAndEnd(Base):
         else:
             runs, locked = yield from self.free_runs_of(keys)
         if any(end.kind in {"retry", "snooze"} for end in ends):
-            limits = (yield from self.known_limits()).values()
-            ends = [with_limits(end, runs.get(end.key), limits) for end in ends]
+            limits = yield from self.limits_of(runs.values())
+            ends = [with_limits(end, run, limits(run)) if (run := runs.get(end.key)) else end for end in ends]
         now, before = (yield from self.now()), dict(runs)
         for end in ends:
             after = runs[end.key].settled(end, now) if end.key in runs else None
@@ -92,6 +95,7 @@ class BeginAndEnd(Base):
                 runs[end.key] = after
             elif end.kind not in {"completed", "pardon"}:
                 refused.append(end.key)
+        runs |= yield from without_replaced(runs.values(), now)
         yield from self.write(run for key, run in runs.items() if run is not before[key])
         standings = yield from self._standings([*refused, *locked], runs | locked, now)
         return standings | {key: standings[key]._replace(locked=True) for key in locked}

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import sqlalchemy as sa
 from rota.sched.model.edits import Cancelled
-from rota.sched.store.common.on_conflict import Keys
+from rota.sched.store.common.on_conflict import MarkedKeys
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import locking
 from rota.sched.store.transaction import Query, Steps
@@ -43,7 +43,7 @@ def reserve_keys(ids: Collection[str]) -> Steps[None]:
         yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
 
 
-class Jobs(Keys, Protocol):
+class Jobs(MarkedKeys, Protocol):
     """The statements of the store that `LatestKeys` builds on."""
 
     def now(self) -> Steps[str]: ...
@@ -55,7 +55,7 @@ class Jobs(Keys, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LatestKeys:
-    """The statements for `take_key`. They see the latest state of the job that has the key, which stays locked until the commit."""
+    """The statements for `take_over`. They see the latest state of the job that has the key, which stays locked until the commit."""
 
     store: Jobs
 
@@ -67,6 +67,22 @@ class LatestKeys:
 
     def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
         return self.store.jobs_between(span)
+
+    def mark(self, scope: str, key: str, job_id: str, request: str) -> Steps[None]:
+        yield from reserve_keys([t.key_id(key, scope)])
+        yield from self.store.mark(scope, key, job_id, request)
+
+    def marked(self, scope: str, key: str) -> Steps[str | None]:
+        yield from reserve_keys([t.key_id(key, scope)])
+        job_id = yield from self.store.marked(scope, key)
+        if job_id is None:
+            yield Query(sa.delete(t.key).where(t.key.c.id == t.key_id(key, scope)))
+        return job_id
+
+    @staticmethod
+    def is_there(job_id: str) -> Steps[bool]:
+        """Only a cancel asks this. It has locked the job's row, and deleted it."""
+        return any(ended_at is None or state == "dead" for _, ended_at, state in (yield from _lock_runs(job_id)))
 
     @staticmethod
     def has_future(job_id: str) -> Steps[bool]:
@@ -91,12 +107,17 @@ def _lock_job(job_id: str) -> Steps[bool]:
 
 def _live_ticks(job_id: str) -> Steps[list[str]]:
     """Locks the runs of a job. Returns the ticks of the live ones."""
+    return [tick for tick, ended_at, _ in (yield from _lock_runs(job_id)) if ended_at is None]
+
+
+def _lock_runs(job_id: str) -> Steps[list[Any]]:
+    """Locks the runs of a job. Returns the tick, the time of the end, and the state of each."""
     r = t.run.c
     yield from insert_missing(t.run, [{"job_id": job_id, "scheduled_for": each} for each in (_FIRST, _LAST)])
-    between = sa.select(r.scheduled_for, r.ended_at).where(
+    between = sa.select(r.scheduled_for, r.ended_at, r.state).where(
         r.job_id == job_id, r.scheduled_for > _FIRST, r.scheduled_for < _LAST
     )
     rows = yield Query(locking(between, t.run))
     for each in (_FIRST, _LAST):
         yield Query(sa.delete(t.run).where(r.job_id == job_id, r.scheduled_for == each))
-    return [tick for tick, ended_at in rows if ended_at is None]
+    return list(rows)

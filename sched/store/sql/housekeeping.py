@@ -6,10 +6,12 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text
+from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.model.run import shifted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import Delete, portions
+from rota.sched.store.sql.replaced import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -52,9 +54,7 @@ class Housekeeping(Base):
         old = sa.select(r.job_id, r.scheduled_for).where(r.ended_at < before, r.state != "dead").limit(PORTION)
         if gone := [(job_id, tick) for job_id, tick in (yield Query(old))]:
             yield from self.forget(gone)
-        expired = yield Query(sa.select(t.key.c.id).where(t.key.c.until < now).with_for_update(skip_locked=True))
-        for some in portions(key for (key,) in expired):
-            yield Query(Delete(t.key).where(t.key.c.id.in_(some)))
+        yield from _forget_keys(now)
         yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
         yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
         return len(gone)
@@ -65,7 +65,7 @@ class Housekeeping(Base):
         served = sa.select(t.served.c.queue).where(
             t.served.c.seen_at > shifted((yield from self.now()), -SERVED_SECONDS)
         )
-        live = sa.select(t.run.c.queue).where(sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead"))
+        live = sa.select(t.run.c.queue).where(LIVE_OR_DEAD)
         used = (served, live, sa.select(t.job.c.queue), sa.select(t.handler.c.queue))
         idle = (~t.queue.c.paused, *(t.queue.c.name.not_in(names) for names in used))
         return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.name).where(*idle))))
@@ -75,3 +75,18 @@ class Housekeeping(Base):
         gone = sorted({*names} & {*(yield from self._unused().steps())})
         yield Query(Delete(t.queue).where(t.queue.c.name.in_(gone)))
         return gone
+
+
+def _forget_keys(now: str) -> Steps[None]:
+    """Deletes the keys that have expired, except those whose job is still there."""
+    k, old = t.key.c, shifted(now, -KEY_RECHECK_SECONDS)
+    expired = yield Query(sa.select(k.id, k.job_id).where(k.until < old).with_for_update(skip_locked=True))
+    for some in portions((key, job_id) for key, job_id in expired):
+        jobs = [job_id for _, job_id in some]
+        stored = sa.select(t.job.c.id).where(t.job.c.id.in_(jobs))
+        claimed = sa.select(t.run.c.job_id).where(t.run.c.job_id.in_(jobs), LIVE_OR_DEAD)
+        there = {job_id for (job_id,) in (yield Query(sa.union_all(stored, claimed)))}
+        if kept := [key for key, job_id in some if job_id in there]:
+            yield Query(sa.update(t.key).where(k.id.in_(kept)).values(until=now))
+        if gone := [key for key, job_id in some if job_id not in there]:
+            yield Query(Delete(t.key).where(t.key.c.id.in_(gone)))

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.gates import JOB, StoredLimit, gates, limit_names, outside, place_limits
+from rota.sched.model.gates import JOB, StoredLimit, gates, is_alone, limit_names, outside, place_limits
 from rota.sched.model.held import PAUSED_PREFIX
 from rota.sched.model.limits import NEVER
 from rota.sched.model.planning import takes_turns
@@ -35,7 +35,7 @@ _OPTIONS = sa.select(t.handler.c.name, t.handler.c.options)
 _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(sa.bindparam("names", expanding=True)))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
 _IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
-_IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}', autoescape=True))
+_IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
 """Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
 _HELD = sa.select(*t.RUN).where(_r.state == "held")
 _PASS = t.key_id("pass", "limits")
@@ -97,9 +97,7 @@ class Limits(Base):
         yield from self.write(run.withdrawn(now) for run in outside_ if run.state != "running")
         # Running runs continue, but count from now on.
         counted = [run for run in outside_ if run.state == "running"]
-        yield from self.write(
-            run._replace(limits=gates(limits(run), run, alone=f'["{JOB}' in (run.limits or ""))) for run in counted
-        )
+        yield from self.write(run._replace(limits=gates(limits(run), run, alone=is_alone(run))) for run in counted)
 
     @staticmethod
     def regating() -> Steps[Progress | None]:
@@ -155,5 +153,5 @@ class Limits(Base):
         alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
         if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
             alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
-        own = {run.key for run in runs if run.job_id in ended and f'["{JOB}' in (run.limits or "")}
+        own = {run.key for run in runs if run.job_id in ended and is_alone(run)}
         return {run.key: gates(limits(run), run, alone=run.job_id in alone or run.key in own) for run in runs}

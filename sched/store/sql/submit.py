@@ -11,12 +11,13 @@ from rota.sched.model.access import Sender
 from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, repetition
 from rota.sched.model.planning import first_due
 from rota.sched.model.run import shifted
-from rota.sched.store.common.on_conflict import take_key
+from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.outside_transaction import apart
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import Delete, locking, portions
+from rota.sched.store.sql.replaced import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -48,10 +49,10 @@ class Submits(Base):
     def _take_key(self, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
         """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
         while True:
-            taken = yield from take_key(gap_locks.LatestKeys(self) if borrowed else self, job, repeated=repeated)
-            if taken is not None:
+            taken = yield from take_over(gap_locks.LatestKeys(self) if borrowed else self, job, repeated=repeated)
+            if isinstance(taken, JobRef):
                 return taken
-            (answer,) = yield from self._submit([job], repeated=repeated, borrowed=borrowed)
+            (answer,) = yield from self._submit([taken], repeated=repeated, borrowed=borrowed)
             if job.on_conflict == "refuse" or (isinstance(answer, JobRef) and answer.id == job.id):
                 return answer
 
@@ -140,10 +141,21 @@ class Submits(Base):
         (row,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
         return (yield from self.allowed(sender, row))
 
-    def lock_key(self, job: NewJob) -> Steps[str | None]:
-        now, k = (yield from self.now()), t.key.c
-        rows = yield Query(sa.select(k.job_id).where(k.id == _key(job), k.until >= now).with_for_update())
-        return rows[0][0] if rows else None
+    # The statements for `take_over`.
+
+    @staticmethod
+    def lock_key(job: NewJob) -> Steps[str | None]:
+        return (yield from Submits.marked(job.scope, str(job.key)))
+
+    @staticmethod
+    def marked(scope: str, key: str) -> Steps[str | None]:
+        rows = yield Query(sa.select(t.key.c.job_id).where(t.key.c.id == t.key_id(key, scope)).with_for_update())
+        return (rows[0][0] or None) if rows else None  # a placeholder of `gap_locks.py` has no job
+
+    def mark(self, scope: str, key: str, job_id: str, request: str) -> Steps[None]:
+        row = {"id": t.key_id(key, scope), "job_id": job_id, "request": request, "until": (yield from self.now())}
+        yield Query(sa.delete(t.key).where(t.key.c.id == row["id"]))
+        yield Query(sa.insert(t.key), [row])
 
     @staticmethod
     def free_key(job: NewJob) -> Steps[None]:
@@ -151,8 +163,17 @@ class Submits(Base):
 
     @staticmethod
     def has_future(job_id: str) -> Steps[bool]:
-        live = sa.select(t.run.c.job_id).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None))
-        return bool((yield Query(sa.select(t.job.c.id).where(t.job.c.id == job_id))) or (yield Query(live)))
+        return (yield from _exists(job_id, t.run.c.ended_at.is_(None)))
+
+    @staticmethod
+    def is_there(job_id: str) -> Steps[bool]:
+        return (yield from _exists(job_id, LIVE_OR_DEAD))
+
+
+def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Steps[bool]:
+    """Whether a job has a row, or one of these runs. It is one statement, because a job can move between the two tables."""
+    stored = sa.select(t.job.c.id).where(t.job.c.id == job_id)
+    return bool((yield Query(sa.union_all(stored, sa.select(t.run.c.job_id).where(t.run.c.job_id == job_id, runs)))))
 
 
 @transaction()

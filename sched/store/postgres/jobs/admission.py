@@ -26,6 +26,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.held import unless_paused
+from rota.sched.store.postgres.jobs.replaced import drop_replaced
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps
 
@@ -113,7 +114,7 @@ def _admit(order: str) -> str:
 with {LIVE_MEMBER},
 next as materialized (
   select r.* from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-    select job_id as id, scheduled_for as tick, queue, handler, tenant, args, limits from rota.run r
+    select job_id as id, scheduled_for as tick, queue, handler, tenant, args, policy, limits from rota.run r
     where r.ready_at = {HELD} and r.limits = g.limits
     order by {order} limit g.n for update skip locked) r
 ),
@@ -162,7 +163,9 @@ class Admission(Shared):
     @staticmethod
     def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
         free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
-        return free - {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
+        busy = {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
+        yield from drop_replaced(busy)  # their attempts may have ended before the replacement was committed
+        return free - busy
 
     def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
         """Starts held runs whose limits have room."""

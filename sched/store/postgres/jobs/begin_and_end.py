@@ -33,6 +33,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
     with_error,
 )
+from rota.sched.store.postgres.jobs.replaced import IS_REPLACED, drop_replaced
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ took as (
     and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
     and (r.expires_at is null or r.expires_at > clock_timestamp())
     and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
+    and (r.begun_at is null and r.lineage is null or not ({IS_REPLACED}))
     and {_FREE}
   returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
@@ -292,6 +294,8 @@ def _refuse(
     refused, late = yield from _standings([key for key, _ in refs])
     expired = (yield Query(EXPIRE, _keys(late))) if late else []
     refused |= dict.fromkeys(late, Standing(None))
+    idle = [key.job_id for key, run in refused.items() if is_idle(run.state)]
+    refused |= {key: Standing(None) for key in (yield from drop_replaced(idle)) if key in refused}
     refused |= {
         key: refused[key]._replace(locked=True) for key, dispatch in refs if _could_begin(refused[key], dispatch)
     }
@@ -338,6 +342,8 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
         if len(rows) < len(batch):
             stored = {batch[n - 1].key for n, _ in rows}
             missing |= {end.key: end for end in batch if end.key not in stored}
+        if statement is RETURN:
+            yield from drop_replaced([batch[n - 1].key.job_id for n, _ in rows])
         limits = "".join(each or "" for _, each in rows)
         if JOB in limits:  # a schedule may wait for this
             yield Query(f"notify {WAKE_CHANNEL}")

@@ -41,7 +41,7 @@ on conflict (name) do update set handlers = excluded.handlers, key = excluded.ke
 CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
 WITHDRAW = f"""
 with x as materialized (
-  select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, state = 'running' as runs from rota.run r
+  select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, policy, state = 'running' as runs from rota.run r
   where r.{ALIVE} and r.ready_at is null and exists (
     select from rota.limits l where {covers("r")}
       and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
@@ -56,7 +56,7 @@ from x where {SAME_RUN}
 REGATING = "select told from rota.duty where name = 'turns' and told is not null"
 REQUEST_REGATING = """update rota.duty set told = coalesce(told, '{}') || '{"again": true}' where name = 'turns'"""
 
-_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.limits, r.ready_at"
+_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.policy, r.limits, r.ready_at"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
 # A paused run gets its gates when it is resumed. A sweep reads the runs from a low watermark on, so the claim of a run that is held no

@@ -16,7 +16,7 @@ from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, NewJob, repetition
 from rota.sched.model.planning import first_due
-from rota.sched.store.common.on_conflict import take_key
+from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.fragments import (
     ASLEEP_UNTIL,
@@ -138,8 +138,17 @@ left join rota.job j on j.name = i.name
 """
 
 _OF_KEY = "where scope = %s and key = %s"
-LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > clock_timestamp() for update"
+LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > '-infinity' for update"
 FREE_KEY = f"update rota.key set until = '-infinity' {_OF_KEY}"
+IS_THERE = """
+select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s)
+  or exists (select from rota.dead where job_id = %(id)s)
+"""
+MARK = """
+insert into rota.key (scope, key, job_id, request, until) values (%s, %s, %s, %s, clock_timestamp())
+on conflict (scope, key) do update set job_id = excluded.job_id, request = excluded.request, until = excluded.until
+"""
+MARKED = f"select job_id::text from rota.key {_OF_KEY}"
 HAS_FUTURE = """
 select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s),
   current_setting('transaction_isolation') <> 'read committed'
@@ -236,10 +245,12 @@ class Submits(Shared):
                 (job.scope, job.key or job.id): job for job in reversed(left)
             }  # a statement can insert a key only once
             for key, job in sorted(each for each in once.items() if each[1].on_conflict != "refuse"):
-                taken = yield from take_key(self, job, repeated=repeated)
-                if taken is not None:
+                taken = yield from take_over(self, job, repeated=repeated)
+                if isinstance(taken, JobRef):
                     answers[job.id] = taken
                     del once[key]
+                else:
+                    once[key] = taken
             if once:
                 batch = list(reversed(once.values()))
                 answers |= yield from _store(batch, now, new_queues=new_queues, always_wake=always_wake)
@@ -261,7 +272,7 @@ class Submits(Shared):
         described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
         return {jobs[n].id: refusal for n, refusal in (yield from self.unsubmittable(described)).items()}
 
-    # The statements for `take_key`.
+    # The statements for `take_over`.
 
     @staticmethod
     def lock_key(job: NewJob) -> Steps[str | None]:
@@ -278,6 +289,19 @@ class Submits(Shared):
         if found and old_snapshot:
             yield Query(STILL_ALIVE, {"id": job_id})
         return bool(found)
+
+    @staticmethod
+    def is_there(job_id: str) -> Steps[bool]:
+        return bool((yield Query(IS_THERE, {"id": job_id}))[0][0])
+
+    @staticmethod
+    def mark(scope: str, key: str, job_id: str, request: str) -> Steps[None]:
+        yield Query(MARK, [scope, key, job_id, request])
+
+    @staticmethod
+    def marked(scope: str, key: str) -> Steps[str | None]:
+        rows = yield Query(MARKED, [scope, key])
+        return rows[0][0] if rows else None
 
     @staticmethod
     def cancel(job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from psycopg import errors
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
+from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -26,10 +27,17 @@ KEYS_AT_ONCE = 5_000
 
 FORGET_MEMBERS = "delete from rota.member where state <> 'live' and ended_at < clock_timestamp() - interval '2 days'"
 
-FORGET_KEYS = """
-delete from rota.key where ctid = any(array(
-  select ctid from rota.key where until < clock_timestamp() order by until limit %s for update skip locked))
-returning 1
+FORGET_KEYS = f"""
+with old as materialized (
+  select ctid as place, coalesce((select true from rota.job j where j.id = k.job_id),
+    (select true from rota.run r where r.job_id = k.job_id limit 1),
+    (select true from rota.dead d where d.job_id = k.job_id limit 1), false) as needed
+  from rota.key k where until < (select clock_timestamp() - interval '{KEY_RECHECK_SECONDS} s')
+  order by until limit %s for update of k skip locked
+),
+kept as (update rota.key set until = clock_timestamp() where ctid = any(array(select place from old where needed))),
+gone as (delete from rota.key where ctid = any(array(select place from old where not needed)))
+select 1 from old
 """
 
 STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"
@@ -86,7 +94,7 @@ def _drop_unread(day: str) -> Steps[str | None]:
 
 @transaction()
 def _forget() -> Steps[int]:
-    """Deletes old members and a batch of expired keys. Returns the number of keys."""
+    """Deletes old members and a batch of expired keys. Returns the number of keys that it has looked at."""
     yield Query(FORGET_MEMBERS)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
 

@@ -1,0 +1,118 @@
+"""One job for a key: `keep` and `replace` know a job for as long as it lives, and old data never wins."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from rota.sched.model.attempts import End
+from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.job import JobRef
+from rota.sched.timing.schedule import after
+
+if TYPE_CHECKING:
+    from rota.sched.model.attempts import Begun, EndKind
+    from rota.sched.model.job import NewJob
+    from rota.sched.store.conformance.testbed import House
+
+_DAY = 86_400.0
+
+
+class _Key:
+    """A key whose first job is running."""
+
+    def __init__(self, house: House) -> None:
+        self.house, self.scheduler, self.worker = house, house.join(), house.join("worker")
+        self.old = self.replace()
+        (self.attempt,) = self.begin()
+
+    def replace(self) -> NewJob:
+        job = self.house.job(key="k", on_conflict="replace")
+        assert self.house.submit(job) == [JobRef(job.id, duplicate=False)]
+        return job
+
+    def begin(self) -> list[Begun]:
+        published = self.house.claim(self.scheduler)
+        return self.house.begin(self.worker, *published) if published else []
+
+    def jobs_that_begin(self) -> list[str]:
+        return [run.key.job_id for _ in range(2) for run in self.begin()]
+
+    def end(self, kind: EndKind) -> None:
+        end = End(self.attempt.key, self.attempt.fence, kind, seconds=3600.0 * (kind != "release"), redispatch=True)
+        assert self.house.run(self.house.store.settle([end])) == {}
+
+    def assert_replaced_by(self, new: NewJob) -> None:
+        (row,) = self.house.shown(self.old.id).history
+        why = f"cancelled by job {new.id}: it has the same key, and replaces this one"
+        assert (row["outcome"], row["reason"]) == ("cancelled", why)
+
+
+@pytest.mark.parametrize("on_conflict", ["keep", "replace"])
+def test_a_key_is_known_for_as_long_as_its_job_lives(house: House, on_conflict: str) -> None:
+    first, second = (house.job(key="k", when=after("100d"), request=each, on_conflict=on_conflict) for each in "ab")
+    house.submit(first)
+    for _ in range(3):
+        house.bed.pass_time(9 * _DAY)
+        house.keep_house()
+    house.submit(second)
+    assert [row["id"] for row in house.find("job")] == [first.id if on_conflict == "keep" else second.id]
+
+
+def test_the_key_of_a_living_job_refuses_nothing_after_its_seven_days(house: House) -> None:
+    first, second = (house.job(key="k", when=after("100d"), request=each) for each in "ab")
+    house.submit(first)
+    house.bed.pass_time(9 * _DAY)
+    house.keep_house()
+    house.bed.pass_time(1)
+    assert house.submit(second) == [JobRef(second.id, duplicate=False)]
+
+
+@pytest.mark.parametrize("kind", ["retry", "snooze", "release"])
+def test_a_replaced_job_ends_its_attempt_and_gets_no_other(house: House, kind: EndKind) -> None:
+    key = _Key(house)
+    new = key.replace()
+    assert key.jobs_that_begin() == []
+    assert house.shown(new.id).runs[0]["waits"]["limit"] == "replaced"
+    key.end(kind)
+    key.assert_replaced_by(new)
+    assert key.jobs_that_begin() == [new.id]
+
+
+def test_a_replaced_job_that_loses_its_worker_does_not_begin_again(house: House) -> None:
+    key = _Key(house)
+    new = key.replace()
+    house.lose(key.scheduler, key.worker)
+    key.worker = house.join("worker")
+    assert key.jobs_that_begin() == [new.id]
+    key.assert_replaced_by(new)
+
+
+@pytest.mark.parametrize("dies_first", [True, False])
+def test_a_redrive_does_not_bring_a_replaced_job_back(house: House, *, dies_first: bool) -> None:
+    key = _Key(house)
+    if dies_first:
+        key.end("dead")
+    new = key.replace()
+    if not dies_first:
+        key.end("dead")
+    assert key.jobs_that_begin() == [new.id]
+    house.bed.pass_time(9 * _DAY)
+    house.keep_house()
+    house.run(house.store.redrive(DeadFilter(keys=[key.attempt.key]), Redrive("me@here")))
+    assert key.jobs_that_begin() == []
+    key.assert_replaced_by(new)
+
+
+@pytest.mark.parametrize("between", ["stored", "held", "cancelled"])
+def test_each_later_job_of_the_key_waits_for_the_running_one(house: House, between: str) -> None:
+    key = _Key(house)
+    second = key.replace()
+    if between == "held":
+        key.begin()
+    if between == "cancelled":
+        house.cancel(second.id)
+    third = key.replace()
+    assert key.jobs_that_begin() == []
+    key.end("succeeded")
+    assert key.jobs_that_begin() == [third.id]
