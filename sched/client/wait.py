@@ -46,7 +46,8 @@ def waiting(
     end = math.inf if timeout is None else time.monotonic() + seconds(timeout, "timeout")
     which, view, pause = None, JobView(job, None), FIRST
     while True:
-        outage, ended = None, []
+        outage = None
+        ended: list[Row] = []
         try:
             if which is None or (tick and view.job):  # a tick that is no run yet can be skipped within a series
                 view = yield from showing(store, view.id, tick, past=2)
