@@ -6,7 +6,7 @@ History has one row for a series of skipped ticks, under the first of them. This
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import NotFound
 from rota.sched.model.declared_schedules import stored_schedule
@@ -17,8 +17,10 @@ from rota.sched.timing.plan import SERIES, series_end
 from rota.sched.timing.ticks import next_tick
 
 if TYPE_CHECKING:
-    from rota.sched.client.plans import Plan
+    from collections.abc import Generator
+
     from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
     from rota.sched.store.views import Row
     from rota.sched.timing.schedule import Schedule
 
@@ -26,7 +28,7 @@ _WITHIN = (600.0, 86_400.0, None)
 """A series is searched among the rows that ended this many seconds after the tick, so that a long history is seldom read."""
 
 
-def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Plan[JobView]:
+def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Generator[Transaction[Any], Any, JobView]:
     """As `Store.show`, but also knows ticks without a row: skipped ones, and due ones that wait behind the job's next tick."""
     try:
         view: JobView = yield store.show(job, tick, past)
@@ -42,7 +44,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Plan[Jo
     return view
 
 
-def _skipped(store: Store, view: JobView, tick: str) -> Plan[Row | None]:
+def _skipped(store: Store, view: JobView, tick: str) -> Generator[Transaction[Any], Any, Row | None]:
     """The row of history for a tick within a skipped series."""
     since = datetime.fromisoformat(tick)
     for seconds in _WITHIN:
