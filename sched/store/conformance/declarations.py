@@ -199,7 +199,7 @@ def test_stricter_numbers_take_back_published_runs(house: House) -> None:
     assert (len(published), house.begin(worker, *published), len(fleet.begin(worker))) == (3, [], 2)
 
 
-@pytest.mark.parametrize("portion", [1000])
+@pytest.mark.parametrize("portion", [2, 1000])
 def test_a_new_limit_costs_held_runs_neither_a_start_nor_their_order(
     house: House, monkeypatch: pytest.MonkeyPatch, portion: int
 ) -> None:

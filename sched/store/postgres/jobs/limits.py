@@ -56,23 +56,23 @@ from x where {SAME_RUN}
 REGATING = "select told from rota.duty where name = 'turns' and told is not null"
 REQUEST_REGATING = """update rota.duty set told = coalesce(told, '{}') || '{"again": true}' where name = 'turns'"""
 
-_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.policy, r.limits, r.ready_at"
+_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.policy, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
 # A paused run gets its gates when it is resumed. A sweep reads the runs from a low watermark on, so the claim of a run that is held no
-# longer counts from here.
+# longer counts from here. With a test of `ready_at` instead of `state`, the planner has read the whole index run_held for each run.
 REGATE = f"""
 with portion as materialized (
   select {_RUN} from rota.run r where (r.job_id, r.scheduled_for) > (%(id)s::uuid, %(tick)s::timestamptz)
   order by 1, 2 limit %(most)s
 ),
 outdated as materialized (
-  select id, tick from portion x where case when ready_at = {HELD} and not starts_with(limits, '{PAUSED_PREFIX}') then {_OUTDATED} end
+  select id, tick from portion x where case when state = 'held' and not starts_with(limits, '{PAUSED_PREFIX}') then {_OUTDATED} end
 ),
 locked as materialized (
   select r.* from outdated x cross join lateral (
     select {_RUN}, r.due_at from rota.run r
-    where {SAME_RUN} and r.ready_at = {HELD} and not starts_with(r.limits, '{PAUSED_PREFIX}') for update skip locked) r
+    where {SAME_RUN} and r.state = 'held' and not starts_with(r.limits, '{PAUSED_PREFIX}') for update skip locked) r
 ),
 renewed as materialized (
   select id, tick, {gates("x", "x.id", alone("x"))} as limits, clock_timestamp() as at from locked x order by due_at, id
@@ -84,7 +84,7 @@ written as (
   from renewed x where {SAME_RUN}
 )
 select (select array[id::text, {tick("tick")}] from portion order by id, tick offset %(most)s - 1),
-  (select count(*) from locked) < (select count(*) from outdated)
+  (select count(*) from locked), (select count(*) from outdated)
 """
 _FIRST = ("00000000-0000-0000-0000-000000000000", "-infinity")
 
@@ -137,14 +137,17 @@ class Limits:
 
     @staticmethod
     def note_regating(progress: Progress | None) -> Steps[None]:
+        if not (yield Query(REGATING)):
+            yield Query(f"notify {WAKE_CHANNEL}")
         yield Query("update rota.duty set told = %s where name = 'turns'", [progress and Jsonb(progress._asdict())])
-        yield Query(f"notify {WAKE_CHANNEL}")
 
     @staticmethod
     def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:
         job_id, at = after or _FIRST
-        (row,) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
-        return Progress(*row)
+        ((last, renewed, outdated),) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
+        if renewed:
+            yield Query(f"notify {WAKE_CHANNEL}")
+        return Progress(last, renewed < outdated)
 
     @staticmethod
     def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
