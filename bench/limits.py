@@ -4,6 +4,8 @@
 - gap: under a limit of one run, the time from the end of a handler to the start of the next one.
 - rate: starts in ten seconds under a rate of 100/s, with a backlog. With `away`, the workers start ten seconds after the jobs.
 - tenants: how late the jobs of one tenant start, while another one at its limit has no, a small and a large backlog.
+- beside: the rate of jobs without a limit, and its `ratio` to their rate alone. The target is 0.9. Beside them are 10,000 keys that take
+  turns under a rate (`keys`), 10,000 limits of tenants (`limits`), or as many limits that each hold a run (`holding limits`).
 
     make bench BENCH=limits
     make bench BENCH="limits --jobs 2000 --held 20000"
@@ -40,6 +42,11 @@ select count(*) from rota.history, (select min(begun_at) as first from rota.hist
 where begun_at >= first + make_interval(secs => %s) and begun_at < first + make_interval(secs => %s)
 """
 LATENESS = "select extract(epoch from begun_at - due_at)::float8 * 1000 from rota.history where handler = 'live'"
+PLAIN_RATE = """
+select count(*) / extract(epoch from max(ended_at) - min(begun_at))::float8 from rota.history where handler = 'noop'
+"""
+OTHER = "limited"
+"""The queue of the runs beside the plain jobs."""
 
 
 def limit(bench: Bench, name: str = f"queue:{QUEUE}", **rules: Any) -> None:
@@ -132,6 +139,51 @@ def tenants(bench: Bench, report: Report, held: int) -> None:
         forget(bench)
 
 
+def plain_rate(bench: Bench, jobs: int) -> float:
+    """The jobs without a limit that end per second, once all other jobs have reached their limits."""
+    with bench.member("worker", "--queue", OTHER):
+        with bench.member("scheduler"):
+            moving = "select exists (select from rota.job) or exists (select from rota.run where state <> 'held')"
+            bench.wait("the held runs", lambda: not bench.value(moving), pause=0.01)
+        bench.submit(jobs)
+        with ExitStack() as stack:
+            members(bench, stack)
+            left = "select exists (select from rota.job) or exists (select from rota.run where handler = 'noop')"
+            bench.wait("the plain jobs", lambda: not bench.value(left), pause=0.5)
+    per_s = float(bench.value(PLAIN_RATE))
+    forget(bench)
+    return per_s
+
+
+def beside(bench: Bench, report: Report, jobs: int, many: int) -> None:
+    def clear() -> None:
+        for table in ("job", "run", "limits"):
+            bench.db.execute(f"delete from rota.{table}")
+
+    def hold() -> None:
+        with Client.open(bench.store) as client:
+            client.submit_many(Submission(live.call(), queue=OTHER, tenant=f"t{n % many}") for n in range(2 * many))
+
+    def measure(case: str) -> None:
+        per_s = plain_rate(bench, jobs)
+        report.add("beside", case=case, many=many, per_s=round(per_s), ratio=round(per_s / alone, 2))
+
+    clear()
+    bench.lift_cap(1_000_000, OTHER)
+    alone = plain_rate(bench, jobs)
+    report.add("beside", case="nothing", many=0, per_s=round(alone), ratio=1.0)
+    limit(bench, f"queue:{OTHER}", rate="10/s")
+    hold()
+    measure("keys")
+    clear()
+    with Client.open(bench.store) as client:
+        for n in range(many):
+            client.run(client.store.limits(SetLimit(f"tenant:t{n}", rate="1/d")))
+    measure("limits")
+    hold()
+    measure("holding limits")
+
+
 def main(options: argparse.Namespace) -> None:
     report = Report("limits", options)
     with open_bench() as bench:
@@ -139,6 +191,7 @@ def main(options: argparse.Namespace) -> None:
         slots(bench, report, options.jobs)
         rate(bench, report)
         tenants(bench, report, options.held)
+        beside(bench, report, options.plain, options.many)
     report.show()
 
 
@@ -148,5 +201,7 @@ if __name__ == "__main__":
             __doc__,
             jobs=Size(20_000, 5_000, 500, "jobs under a limit"),
             held=Size(200_000, 50_000, 1_000, "jobs of the tenant at its limit"),
+            plain=Size(100_000, 30_000, 1_000, "jobs without a limit, beside the keys and limits of others"),
+            many=Size(10_000, 10_000, 150, "keys, and limits"),
         )
     )

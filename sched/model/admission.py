@@ -59,12 +59,13 @@ class Window(NamedTuple):
 
     name: the first limit of its groups, or the prefix of tenants or jobs.
     groups: in the order of their turns.
-    spare: other groups of the line. They get the room if none of `groups` can use it.
+    spare: other groups of the line. They get the remaining room if fewer than `enough` runs of `groups` can start.
     """
 
     name: str
     groups: Sequence[HeldGroup]
     spare: Sequence[HeldGroup] = ()
+    enough: int = 1
 
 
 class Turns(NamedTuple):
@@ -106,7 +107,7 @@ class _Line:
         self.left, self._once = left, once
         self.last: HeldGroup | None = None
         """The group of the latest start. `self.left` starts are left of its turn."""
-        self._rest = left
+        self._rest, self.starts = left, 0
 
     def next(self, held: Mapping[HeldGroup, int], gauges: Mapping[str, Gauge]) -> HeldGroup | None:
         """The group whose run starts next. None if no group has room."""
@@ -121,7 +122,7 @@ class _Line:
                         self._turns.rotate(-1)
                         if self._once:
                             self._turns.pop()
-                    self.last = group
+                    self.last, self.starts = group, self.starts + 1
                     return group
             self._turns.popleft()  # no slot becomes free during a plan
             self._rest = 0
@@ -212,7 +213,8 @@ def plan(  # noqa: PLR0913 - all that a look has read
     whole = {name: _whole_line(gauges[name], each) for name, each in _by(groups, lambda it: turn_in(it)[0]).items()}
     parts = {each.name: _window_line(gauges.get(each.name), each) for each in windows}
     made.serve([*whole.values(), *parts.values()], most)
-    made.serve([_Line(_by(each.spare, turn_place).values()) for each in windows if not parts[each.name].last], most)
+    poor = [each for each in windows if parts[each.name].starts < each.enough]
+    made.serve([_Line(_by(each.spare, turn_place).values()) for each in poor], most)
 
     turns: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     for name, line in (*parts.items(), *whole.items()):

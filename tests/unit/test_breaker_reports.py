@@ -8,7 +8,7 @@ from rota import Breaker, Limit
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
-from rota.workers.breaker_reports import BreakerReports
+from rota.workers.breaker_reports import BreakerReports, Outcomes
 
 SMTP = Limit("smtp", running=5, breaker=Breaker(on=(ConnectionError,)))
 ERROR = json.dumps({"type": "ConnectionError", "message": "away"})
@@ -58,3 +58,12 @@ async def test_the_longest_pause_is_reported_after_an_outage_of_the_store():
     link.away = False
     await made.send()
     assert facts(link.changes, "seconds") == [(PauseLimit, 120.0)]
+
+
+def test_each_key_has_its_own_report():
+    outcomes, hooks = Outcomes("me"), Limit("hooks", key="shop", breaker=Breaker(on=(ConnectionError,), per_key=True))
+    for pause, key in ((0.0, "a"), (None, None), (0.0, "b"), (0.0, "a"), (60.0, "c")):
+        outcomes.record(hooks, End(None, 1, "snooze", error=ERROR, hold=pause, hold_key=key))
+    *errors, pause = outcomes.changes()
+    assert facts(errors, "key", "outcomes") == [(ReportOutcomes, "a", "11"), (ReportOutcomes, "b", "1")]
+    assert (pause.key, pause.seconds, outcomes.changes()) == ("c", 60.0, [])

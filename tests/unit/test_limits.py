@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
 from rota import App, Breaker, Each, Limit, Retry, RetryAfter, UsageError
+from rota.sched.base.durations import rfc3339
 from rota.sched.model.admission import HeldGroup, Slot, plan
 from rota.sched.model.limits import SetLimit, StoredLimit, per_second, rate_text, rules_text
 from rota.workers.judge_attempt import FORGIVEN, judge
@@ -41,6 +43,9 @@ def test_rates_are_shown_with_whole_numbers(rate, text):
         (lambda: Breaker(on=(5,)), "Breaker on is"),
         (lambda: Breaker(on=OSError, failures=2), "Breaker failures is 2"),
         (lambda: Breaker(on=OSError, pause=0), "Breaker pause is 0"),
+        (lambda: Breaker(on=OSError, per_key="yes"), "per_key is 'yes'"),
+        (lambda: Limit("a", breaker=Breaker(on=OSError, per_key=True)), "per_key, but no key"),
+        (lambda: RetryAfter(1, limit="keys"), "limit is 'keys'"),
         (lambda: SetLimit("queu:mail", running=1), "limit 'queu:mail'"),
         (lambda: SetLimit("a"), "nothing to set"),
         (lambda: SetLimit("a", weight=2), "give a key"),
@@ -85,6 +90,21 @@ def test_retry_after_can_pause_the_whole_limit():
     assert judge(attempt_with(None), None, RetryAfter(90, limit=True), 0.5).kind == "retry"
 
 
+def test_only_the_key_of_the_run_is_held():
+    limit = Limit("a", key="shop", breaker=Breaker(on=ConnectionError, per_key=True))
+    errors = RetryAfter(90, limit="key"), ConnectionError("no"), RetryAfter(90, limit=True)
+    ends = [judge(attempt_with(limit, args='{"shop": 7}'), None, error, 0.5) for error in errors]
+    assert [(end.hold, end.hold_key) for end in ends] == [(90.0, "7"), (0.0, "7"), (90.0, None)]
+    assert {end.kind for end in ends} == {"snooze"}
+
+
+@pytest.mark.parametrize(("limit", "cause"), [(Limit("a"), "limit a has no key"), (None, "its handler has no limit")])
+def test_the_pause_of_a_key_is_refused_without_a_key(limit, cause):
+    end = judge(attempt_with(limit), None, RetryAfter(90, limit="key"), 0.5)
+    assert (end.kind, end.hold, json.loads(end.error)["type"]) == ("retry", None, "UsageError")
+    assert cause in end.reason
+
+
 def group(*gates, held=1000, queue="mail"):
     return HeldGroup(json.dumps([queue, *gates]), held, "2026-12-01T00:00:00.000000Z")
 
@@ -117,3 +137,32 @@ def test_a_rate_gives_its_starts_evenly_and_saves_none_up():
     assert min(waits) >= 0.025
     later = plan({"a": limit}, [], [group(["a", ""])], now + timedelta(hours=1), 500)
     assert sum(later.take.values()) <= 11
+
+
+def test_a_generous_rate_starts_a_few_runs_together():
+    limits, few = {"a": StoredLimit("a", code={"rate": 10_000.0})}, group(["a", ""], held=20)
+    assert plan(limits, [], [few], NOW, 500).take == {few: 20}
+
+
+@pytest.mark.parametrize(
+    "limit",
+    [
+        StoredLimit("a", code={"rate": 0.001}),
+        StoredLimit("a", code={"breaker": Breaker(on=OSError).rules()}, state={"opened": 1, "until": rfc3339(NOW)}),
+    ],
+    ids=["rate", "probe"],
+)
+def test_a_run_that_the_store_sends_back_uses_up_nothing(limit):
+    held = group(["a", ""])
+    turns = plan({"a": limit}, [], [held], NOW, 500)
+    assert turns.take == {held: 1}
+
+    def next_take(started):
+        after = replace(limit, state=turns.states_after(started)["a"])
+        return plan({"a": after}, [Slot(each, True, 1, "2027") for each in started], [held], NOW, 500).take
+
+    assert (next_take([]), next_take([held.limits])) == ({held: 1}, {})
+
+
+def test_a_group_waits_for_all_its_jobs():
+    assert group(["a", "job:0"], ["job:1", ""], ["job:2", ""]).jobs == ["1", "2"]

@@ -5,7 +5,7 @@ The index of held runs sorts them by their gates, so the groups with the same qu
 queue or limit has no room. The families of one limit form its line. If a line is long, the look reads only the window after the
 latest turn, whose place all schedulers share in the state of the limit.
 
-If no key of a window can start, the next look reads the next window, and so sweeps the line. Meanwhile the room goes to groups that
+If few keys of a window can start, the next look reads the next window, and so sweeps the line. Meanwhile the room goes to groups that
 have lately arrived or started, so that a healthy key does not wait for a sweep over thousands of paused ones.
 """
 
@@ -60,6 +60,11 @@ class Bookmarks:
     """For each long line, the place of its latest turn, and how far the looks have come since."""
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
+
+    @property
+    def enough(self) -> int:
+        """With this many starts in a window, the next look comes at once."""
+        return max(1, self.window // 10)
 
     def note(self, gates: Iterable[str]) -> None:
         """Notes the gates of runs that have just been held."""
@@ -176,7 +181,7 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
     def among(gates: Iterable[str]) -> list[HeldGroup]:
         return [free[each] for each in gates if each in free]
 
-    windows = [Window(name, among(part.gates), among(part.spare)) for name, part in long.items()]
+    windows = [Window(name, among(part.gates), among(part.spare), marks.enough) for name, part in long.items()]
     turns = plan(limits, slots, [*waiting, *among(short)], now, most, windows=windows)
     if dry and (turns.take or not most):
         return turns
@@ -200,7 +205,7 @@ def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, S
         marks.sweeps[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end)
         served = len(set(part.gates).intersection(taken))
         if name not in turns.stops and (served or end > part.place):  # a sweep rests once in each round
-            soonest = min(soonest, 0.0 if 2 * served >= len(part.gates) else SWEEP)
+            soonest = min(soonest, 0.0 if served >= marks.enough else SWEEP)
     if long:
         marks.started = _latest(marks.started, taken)
     return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns

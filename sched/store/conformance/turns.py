@@ -95,3 +95,16 @@ def test_each_of_many_tenants_fills_its_own_limit(house: House) -> None:
     house.submit(*(house.job(tenant=f"t{n}") for n in [*range(_MANY)] * 2))
     started = Counter(run.tenant for _ in range(3) for run in gate.claim())
     assert started == Counter(f"t{n}" for n in range(_MANY))
+
+
+def test_tenants_with_generous_limits_do_not_wait_for_many_full_ones(house: House) -> None:
+    gate = _Gate(house)
+    for n in range(100, 100 + _MANY):
+        house.run(house.store.limits(SetLimit(f"tenant:t{n}", running=1000 if n % 50 == 0 else 1)))
+    house.submit(*(house.job(tenant=f"t{n}") for n in [*range(100, 100 + _MANY)] * 2))
+    assert sum(len(gate.claim()) for _ in range(3)) == _MANY + 3
+    house.submit(*(house.job(tenant=f"t{n}") for n in [100, 150, 200] * 30))
+    house.bed.wake()
+    while house.find("job", limit=1):
+        house.run(house.store.claim(gate.scheduler, (), 500))
+    assert len(house.run(house.store.fire(gate.scheduler, 500)).dispatches) == 90

@@ -1,0 +1,55 @@
+"""A look at held runs costs the same, however many keys, tenants and paused keys there are."""
+
+from __future__ import annotations
+
+import pytest
+from rota.sched.model.limits import PauseLimit, SetLimit
+from rota.sched.store.common.look import Bookmarks, look
+from rota.sched.store.postgres.fragments import HELD
+from rota.sched.store.transaction import Query, transaction
+
+HOLD = f"""
+insert into rota.run (job_id, scheduled_for, part, state, dispatch, queue, handler, args, due_at, claimed_at, ready_at, limits)
+select gen_random_uuid(), now(), n %% 64, 'held', 0, 'mail', 'send', '{{}}', now(), now(), {HELD}, replace(%s, 'N', n::text)
+from generate_series(%s::int, %s::int) n
+"""
+TENANTS = """
+insert into rota.limits (name, own) select 'tenant:' || n, '{"running": 1}' from generate_series(%s::int, %s::int) n
+"""
+READ = """
+select sum(pg_stat_get_xact_tuples_returned(oid))::int from pg_class
+where relnamespace = 'rota'::regnamespace and (relname like 'run%%' or relname like 'limits%%')
+"""
+
+
+@transaction(pinned=True)
+def _rows_of_a_look(store):
+    now = yield from store.lock_turns()
+    ((before,),) = yield Query(READ, [])
+    turns = yield from look(store, Bookmarks(), {"mail"}, now, 500)
+    ((after,),) = yield Query(READ, [])
+    assert turns.take
+    return after - before
+
+
+@pytest.mark.parametrize("gates", ['["mail", ["queue:mail", "N"]]', '["mail", ["tenant:N", ""]]'])
+def test_a_look_reads_no_more_rows_among_10_000_groups_than_among_500(house, gates):
+    house.sql("""insert into rota.limits (name, key, own) values ('queue:mail', 'tenant', '{"running": 16}')""")
+
+    def cost(first, last):
+        house.sql(HOLD, gates, first, last)
+        house.sql(TENANTS, first, last)
+        house.sql("analyze rota.run, rota.limits")
+        return house.run(_rows_of_a_look(house.store))
+
+    few, many = cost(1, 500), cost(501, 10_000)
+    assert 0 < many <= 1.3 * few
+
+
+def test_the_rows_of_idle_keys_are_deleted(house):
+    house.run(house.store.limits(SetLimit("queue:mail", running=16)))
+    for key, seconds in (("over", 1.0), ("paused", None)):
+        house.run(house.store.limits(PauseLimit("queue:mail", seconds, "me", key=key)))
+    house.bed.pass_time(61)
+    house.run(house.store.limits(PauseLimit("queue:mail", 60.0, "me", key="new")))
+    assert house.sql("select own ->> 'key' from rota.limits where name ^@ 'key:' order by 1") == [("new",), ("paused",)]
