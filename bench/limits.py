@@ -139,12 +139,12 @@ def tenants(bench: Bench, report: Report, held: int) -> None:
         forget(bench)
 
 
-def plain_rate(bench: Bench, jobs: int) -> float:
-    """The jobs without a limit that end per second, once all other jobs have reached their limits."""
+def plain_rate(bench: Bench, jobs: int, others: int = 0) -> float:
+    """The jobs without a limit that end per second, once `others` limited runs have ended and the rest is held."""
     with bench.member("worker", "--queue", OTHER):
         with bench.member("scheduler"):
-            moving = "select exists (select from rota.job) or exists (select from rota.run where state <> 'held')"
-            bench.wait("the held runs", lambda: not bench.value(moving), pause=0.01)
+            ready = "select count(*) >= %s and not exists (select from rota.job) from rota.history"
+            bench.wait("the held runs", lambda: bench.value(ready, others), pause=0.5)
         bench.submit(jobs)
         with ExitStack() as stack:
             members(bench, stack)
@@ -164,8 +164,8 @@ def beside(bench: Bench, report: Report, jobs: int, many: int) -> None:
         with Client.open(bench.store) as client:
             client.submit_many(Submission(live.call(), queue=OTHER, tenant=f"t{n % many}") for n in range(2 * many))
 
-    def measure(case: str) -> None:
-        per_s = plain_rate(bench, jobs)
+    def measure(case: str, others: int = 0) -> None:
+        per_s = plain_rate(bench, jobs, others)
         report.add("beside", case=case, many=many, per_s=round(per_s), ratio=round(per_s / alone, 2))
 
     clear()
@@ -181,7 +181,7 @@ def beside(bench: Bench, report: Report, jobs: int, many: int) -> None:
             client.run(client.store.limits(SetLimit(f"tenant:t{n}", rate="1/d")))
     measure("limits")
     hold()
-    measure("holding limits")
+    measure("holding limits", many)
 
 
 def main(options: argparse.Namespace) -> None:
