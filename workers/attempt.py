@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.storable import loads
+from rota.sched.base.storable import loads, loads_by_name
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.attempts import End
 from rota.sched.model.policy import NO_POLICY
@@ -88,7 +88,8 @@ class Attempt:
     def arguments(self) -> dict[str, Any]:
         """Returns the arguments by name. Raises NoRetry if the stored arguments are invalid."""
         try:
-            args = loads(self.run.args)
+            by_name = self.handler.schema["additionalProperties"] is False  # only `**more` shows the order
+            args = loads_by_name(self.run.args) if by_name else loads(self.run.args)
         except (ValueError, RecursionError) as error:
             raise NoRetry(f"the stored args cannot be read: {error}") from None
         if not isinstance(args, dict):

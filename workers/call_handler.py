@@ -11,6 +11,7 @@ import os
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import Context as Variables
 from contextvars import ContextVar
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import tracing
@@ -103,7 +104,11 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
 async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     pid = os.getpid()
     try:
-        value = await lazy_results.awaited(attempt.handler.invoke(ctx, arguments))
+        value = attempt.handler.invoke(ctx, arguments)
+        if type(value) is CoroutineType:  # as nearly always
+            value = await value
+        if type(value) not in lazy_results.PLAIN:
+            value = await lazy_results.awaited(value)
     except BaseException as error:
         _keep_forks_in(pid, error)
         raise

@@ -220,7 +220,7 @@ class Executor:
         """Awaits the task's part of an attempt, and cancels it at the timeout."""
         limit = None
         try:
-            if attempt.isolated or attempt.timeout is None:
+            if attempt.timeout is None or attempt.isolated:
                 return attempt, await start(attempt), None
             left = (attempt.started or attempt.began) + attempt.timeout - time.monotonic()
             async with asyncio.timeout(left) as limit:

@@ -159,7 +159,7 @@ def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
     If the result cannot be stored, `reason` says why. Without `value`, the handler is still running, and a result can follow.
     """
     text, reason = results.stored(attempt.handler.returns, value if attempt.result is None else attempt.result[0])
-    return attempt.end("succeeded", reason, result=text)
+    return End(attempt.run.key, attempt.run.fence, "succeeded", reason, text)
 
 
 def describe(attempt: int, error: BaseException, *, trace: str | None = None, after_commit: bool = False) -> str:

@@ -24,7 +24,7 @@ _EXECUTORS = ("concurrent.futures._base", "concurrent.futures.process")
 
 def awaitable(value: object) -> bool:
     """Whether `awaited` has to wait for a value."""
-    return inspect.isawaitable(value) or isinstance(value, Future)
+    return type(value) not in PLAIN and (inspect.isawaitable(value) or isinstance(value, Future))
 
 
 async def awaited(value: Any) -> Any:

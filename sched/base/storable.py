@@ -61,6 +61,18 @@ def _unsigned_zero(text: str) -> float:
 loads = json.JSONDecoder(object_pairs_hook=_in_order, parse_float=_unsigned_zero).decode
 """Returns the value of JSON text as it would come back from jsonb."""
 
+_unordered = json.JSONDecoder(parse_float=_unsigned_zero).raw_decode
+
+
+def loads_by_name(text: str) -> Any:
+    """The same as `loads`, but faster: it leaves the keys of an object without inner objects in their order."""
+    if text.rfind("{") == 0:
+        value, end = _unordered(text)
+        if end == len(text):
+            return value
+    return loads(text)
+
+
 checked_loads = json.JSONDecoder(object_pairs_hook=_distinct, parse_float=_unsigned_zero).decode
 """The same as `loads`, but raises ValueError if an object has a key twice, as after `json.dumps({1: "a", "1": "b"})`."""
 

@@ -30,6 +30,7 @@ from rota.sched.handlers.signature import (
     conversion,
     parameters,
     quick_check,
+    simple_types,
     wants_context,
 )
 from rota.sched.model.job import Call
@@ -88,6 +89,7 @@ class Handler(Generic[P, R]):
         self._conversion = conversion(function, self._signature, name)
         self.schema = args_schema(function, self._signature, self._conversion)
         self._surely_valid = quick_check(self.schema)
+        self._simple = simple_types(self.schema) if self._conversion is None else {}
         self._accepted = linked(self.schema)
         self._plain = PlainArguments(function, self._signature, name, self._conversion)
         self.returns = Returns(function, self.name)
@@ -127,8 +129,10 @@ class Handler(Generic[P, R]):
 
         Raises UnknownArgument for an argument or value that the signature does not take, and NoRetry if an argument is missing.
         """
-        if self._conversion is not None or not self._surely_valid(args):
-            args = self._load(args)
+        for name, value in args.items():
+            if type(value) is not self._simple.get(name):
+                args = self._load(args)
+                break
         try:
             return self.function(ctx, **args) if self._wants_context else self.function(**args)
         except TypeError:  # only the call shows that an argument is missing, because a decorator may supply it

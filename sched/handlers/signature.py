@@ -131,13 +131,17 @@ def bind(signature: inspect.Signature, name: str, args: tuple[Any, ...], kwargs:
     return values
 
 
+def simple_types(schema: Mapping[str, Any]) -> dict[str, type]:
+    """The arguments that take any text, or any whole number, each with its class."""
+    return {name: kind for name, each in schema["properties"].items() for kind in (int, str) if each == _SIMPLE[kind]}
+
+
 def quick_check(schema: Mapping[str, Any]) -> Callable[[dict[str, Any]], bool]:
     """Returns a function that recognizes the most common valid arguments: text and whole numbers where the schema wants them.
 
     If it returns False, the full checks decide. They take much longer.
     """
-    kinds = {name: kind for name, each in schema["properties"].items() for kind in (int, str) if each == _SIMPLE[kind]}
-    required = set(schema["required"])
+    kinds, required = simple_types(schema), set(schema["required"])
 
     def valid(args: dict[str, Any]) -> bool:
         for name, value in args.items():

@@ -100,7 +100,7 @@ class Stats:
 
     def observe(self, lag: Lag, seconds: Iterable[float]) -> None:
         """Adds measured lags to their histogram."""
-        buckets = [bucket(each) for each in seconds]
+        buckets = list(map(bucket, seconds))
         with self._lock:
             self._windows[0][lag].update(buckets)
 

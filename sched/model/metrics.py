@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections import Counter
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, get_args
 
 from rota.sched.model.states import OUTCOMES
@@ -37,13 +39,13 @@ _FIRST, _GROWTH = 0.0005, math.log(1.2)
 """The upper limit of a histogram's first bucket in seconds, and the growth from one bucket to the next."""
 
 
-def bucket(seconds: float) -> int:
-    return 0 if seconds <= _FIRST else math.ceil(math.log(seconds / _FIRST) / _GROWTH)
-
-
 def upper(number: int) -> float:
     """Returns the upper limit of a bucket, in seconds."""
     return _FIRST * math.exp(_GROWTH * number)
+
+
+bucket = partial(bisect_left, [upper(number) for number in range(200)])
+"""Returns the number of the bucket for a time in seconds. Workers call it four times for each run. The last bucket is beyond all dates."""
 
 
 def run_seconds(members: Iterable[Mapping[str, Any]], queue: str) -> float | None:
