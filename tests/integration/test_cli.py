@@ -555,3 +555,14 @@ def test_limits_can_be_changed_on_the_command_line(rota):
     assert "open" in rota("limits", "resume", "queue:mail").output
     assert rota("limits", "unset", "queue:mail").output == "queue:mail: no limit\n"
     assert "limit 'mail' is unknown" in rota("limits", "pause", "mail").stderr
+
+
+def test_one_key_of_a_limit_can_be_paused_on_the_command_line(rota):
+    rota("limits", "set", "queue:mail", "--running", "5")
+    assert "pauses 1 key" in rota("limits", "pause", "queue:mail", "--key", "acme", "--reason", "unpaid").output
+    assert re.search(r"acme .*paused until it is resumed by \S+: unpaid", rota("limits", "list").output, re.DOTALL)
+    (row,) = map(json.loads, rota("limits", "list", "--json").output.splitlines())
+    assert (row["paused_until"], [each["key"] for each in row["paused_keys"]]) == (None, ["acme"])
+    assert "paused keys (1): acme" in rota("status").output
+    assert "open" in rota("limits", "resume", "queue:mail", "--key", "acme").output
+    assert "has no keys" in rota("limits", "pause", "tenant:acme", "--key", "acme").stderr
