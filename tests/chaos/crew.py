@@ -11,6 +11,7 @@ import signal
 import threading
 import time
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from members import Members
@@ -19,7 +20,6 @@ from servers import process
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
-    from pathlib import Path
 
     from members import Member
     from world import Database
@@ -48,6 +48,7 @@ class Crew(Members):
 
     def __init__(self, store: str, broker: str, log: Path, database: Database) -> None:
         super().__init__(store, broker, log, **SETTINGS)
+        self.env |= {"ROTA_APP": "versions:app", "PYTHONPATH": f"{self.env['PYTHONPATH']}:{Path(__file__).parent}"}
         self.bad_exits: list[tuple[str, int, int]] = []
         self._database = database
         self._reserved: set[int] = set()
@@ -104,14 +105,20 @@ class Crew(Members):
                 self._reserved.discard(member.pid)
                 self._free.notify_all()
 
-    def deploy(self) -> int:
-        """Drain and replace all members, as a deployment does, and return their number. Waits until none is reserved."""
+    def deploy(self, env: Mapping[str, str]) -> int:
+        """Drain and replace all members, and return their number. Waits until none is reserved.
+
+        The new members get `env`. One new worker starts first, so that two versions run side by side.
+        """
         with self._free:
             while self._reserved:
                 self._free.wait(0.1)
+            self.env |= env
+            self.start("worker")
             self.up()
             before = list(self.alive)
             self._check_exits(before, self.drain(DRAIN))
+            before.remove(next(member for member in before if member.kind == "worker" and not member.env))
             for member in before:
                 self.start(member.kind, member.env)
         return len(before)

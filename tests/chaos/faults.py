@@ -69,10 +69,11 @@ class Hit:
 class Faults:
     """Causes faults and records their results in `hits`. `bait` is a function that submits a batch of jobs."""
 
-    def __init__(self, world: World, bait: Callable[[Batch], None]) -> None:
+    def __init__(self, world: World, bait: Callable[[Batch], None], release: Callable[[], dict[str, str]]) -> None:
         self.world = world
         self.hits: list[Hit] = []
         self._bait = bait
+        self._release = release
 
     def run(self, fault: Fault) -> None:
         """Submit the bait, cause the fault, and end it again."""
@@ -127,10 +128,11 @@ class Faults:
         hit.what = f"froze {kind} {member.pid} for {seconds:.1f} s"
 
     def _deploy(self, fault: Fault, hit: Hit) -> None:
+        env = self._release()
         self._aim(hit, RUNNING, enough=3)
         begun = time.monotonic()
-        count = self.world.crew.deploy()
-        hit.what = f"drained and replaced all {count} members in {time.monotonic() - begun:.1f} s"
+        count = self.world.crew.deploy(env)
+        hit.what = f"deployed a new version to all {count} members in {time.monotonic() - begun:.1f} s"
 
     def _clock_worker(self, fault: Fault, hit: Hit) -> None:
         self._clock(fault, hit, "worker", RUNNING_ON)

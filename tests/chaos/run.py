@@ -12,6 +12,8 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     ticks                   ticks that the schedules owed
     faults                  for each kind, the number of faults (n), and of those that hit runs in flight (in_flight)
     most_limited            the most runs that were active at a time under a limit of three
+    most_changing           the same under a limit of two or three, which each deploy renames (versions.py)
+    versions                the number of versions of the app that were deployed
     guard_copies            messages of long runs that workers replaced by copies before the acknowledgement timeout
     stale_writes_rejected   rejected writes of attempts that had lost their run
     recovery_p50_s, _max_s  seconds from a fault to the first effect of a run that it hit, including the handler's time
@@ -43,10 +45,12 @@ from faults import Faults  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
 from plan import JOBS_PER_SECOND, KINDS, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
+from releases import Releases  # noqa: E402
 from rota import Client, Unreachable  # noqa: E402
 from servers import signals  # noqa: E402
 from servers.errors import ServerError  # noqa: E402
 from servers.process import wait_until  # noqa: E402
+from versions import BONUS, MOST  # noqa: E402
 from world import World, open_world  # noqa: E402
 
 if TYPE_CHECKING:
@@ -80,7 +84,7 @@ select job_id::text || '@' || to_char(scheduled_for at time zone 'utc', 'YYYY-MM
 from rota.dead
 """
 ACTIVE = """
-select count(*)::int from rota.run where handler = 'limited_effect' and (state = 'running' or state = 'waiting' and ready_at is null)
+select count(*)::int from rota.run where handler = %s and (state = 'running' or state = 'waiting' and ready_at is null)
 """
 FIXED = ("broken", "poison")
 """Handlers that succeed when they are redriven with `fixed`."""
@@ -103,14 +107,15 @@ class Run:
         self.amqp = AmqpSender(world, self.acks)
         self.senders: dict[str, ApiSender | AmqpSender] = {"api": ApiSender(world, self.acks), "amqp": self.amqp}
         self.canceller = Canceller(world, self.acks, self.amqp)
-        self.faults = Faults(world, self.submit)
+        self.releases = Releases(world, self.acks)
+        self.faults = Faults(world, self.submit, self.releases.release)
         self.client = Client.open(world.store_url)
         self._redriving: set[str] = set()
         """Runs with an unanswered redrive command by AMQP."""
         self._redriven: SimpleQueue[tuple[str, int]] = SimpleQueue()
         """Answered redrive commands by AMQP: the run, and the number of runs that the answer reports."""
         self._redrives = 0
-        self._most_limited = 0
+        self._most_active = {"limited_effect": 0, "changing_effect": 0}
         self.threads: list[threading.Thread] = []
 
     def go(self) -> dict[str, Any]:
@@ -136,6 +141,7 @@ class Run:
         """Submit the jobs and cause the faults of the plan."""
         self.progress.restart()
         schedules(self.world.store_url, self.acks)
+        self.releases.apply()
         for sender in self.senders.values():
             self._thread(sender.run)
         self._thread(self.canceller.run)
@@ -168,7 +174,8 @@ class Run:
     def _watch_limit(self) -> None:
         """Count the runs that are active under a limit, by the ledger. A frozen worker may execute more when it wakes up."""
         while not self.world.stopping.wait(0.1):
-            self._most_limited = max(self._most_limited, self.accounts.value(ACTIVE))
+            for handler, most in self._most_active.items():
+                self._most_active[handler] = max(most, self.accounts.value(ACTIVE, handler))
 
     def _feed(self) -> None:
         for batch in self.plan.batches:
@@ -206,7 +213,14 @@ class Run:
         self._reaches(lambda: self.accounts.value(newer, last, ids) == len(ids), ANSWERED / 2)
         for job in self.acks.schedules:
             retry_until_answered(self.world, partial(self.client.cancel, job))
+        self._reaches(lambda: self._bonuses() > 0, SETTLE)
+        self.releases.end()
         self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
+        if (paid := self._bonuses()) != 1:
+            self.acks.errors.append(f"a declared schedule with max_runs=1 had {paid} effects")
+
+    def _bonuses(self) -> int:
+        return self.accounts.value("select count(*) from demo_effect where key = %s", BONUS)
 
     def _redrive(self) -> bool:
         """Redrive all dead runs, every other one by AMQP, and return whether there are none left.
@@ -274,7 +288,9 @@ class Run:
             "seed": self.plan.seed,
             "ticks": self.accounts.ticks(),
             "faults": {kind: {"n": n, "in_flight": in_flight[kind]} for kind, n in sorted(hits.items())},
-            "most_limited": self._most_limited,
+            "most_limited": self._most_active["limited_effect"],
+            "most_changing": self._most_active["changing_effect"],
+            "versions": self.releases.version + 1,
             "guard_copies": self.world.guard_copies(),
             "stale_writes_rejected": self.world.stale_writes_rejected(),
             "recovery_p50_s": round(statistics.median(seconds for seconds, _, _ in recovered), 2)
@@ -324,7 +340,7 @@ def main() -> int:
             progress.log(f"seed {plan.seed}: {len(plan.faults)} faults in {plan.seconds:.0f} s")
             run = Run(world, plan, progress)
             figures = run.go()
-            over = figures["most_limited"] > (service.running or 0)
+            over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
             bad = bool(figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
             world.keep_logs = bad or options.keep_logs
             if bad:

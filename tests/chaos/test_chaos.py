@@ -42,6 +42,8 @@ def test_half_a_minute_of_chaos_loses_nothing_and_duplicates_nothing(chaos):
     assert (figures["lost"], figures["duplicate_effects"], figures["bad_exits"]) == (0, 0, 0)
     assert figures["seed"] == SEED
     assert 0 < figures["most_limited"] <= 3
+    assert 0 < figures["most_changing"] <= 3
+    assert figures["versions"] > 1
     assert figures["effects"] >= figures["submitted"] > 100
     assert figures["ticks"] > 10
     assert figures["guard_copies"] > 0

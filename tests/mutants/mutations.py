@@ -651,7 +651,7 @@ MUTATIONS = (
     Mutation(
         "announced-handlers-count-as-unknown",
         0,
-        (Edit(WORKING, "greatest(x.since, x.seen_at)", "x.since"),),
+        (Edit(WORKING, "h.name = r.handler))", "false))"),),
         (CONFORMANCE + "test_announcing_a_handler_keeps_its_runs_alive",),
     ),
     Mutation(
