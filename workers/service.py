@@ -37,7 +37,7 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
-from rota.sched.store.protocol import Declarations
+from rota.sched.store.protocol import WorkerLimits
 from rota.workers import event_loop
 from rota.workers.blocked_loop import WorkerHeartbeat
 from rota.workers.connection_pools import Pools
@@ -176,7 +176,7 @@ class Worker:
     async def announce(self, link: AsyncLink, member: int | None = None) -> None:
         """Announces this worker's handlers, limits and queues to the store. Logs handler names that other apps also use."""
         store, rows = self._store, self._handler_rows()
-        announce = partial(store.declare, member) if isinstance(store, Declarations) else store.announce
+        announce = partial(store.declare, member) if isinstance(store, WorkerLimits) else store.announce
         for clash in await link.run(announce(rows, self._queues)):
             if str(clash) not in self._clashes:
                 self._clashes.add(str(clash))
@@ -200,7 +200,7 @@ class Worker:
 
     async def _keep_declared(self, member: int) -> None:
         """Declares the limits again if a worker of version 0.2.0 has overwritten them."""
-        if self._limited and isinstance(self._store, Declarations):
+        if self._limited and isinstance(self._store, WorkerLimits):
             try:
                 if not await self._end_link.run(self._store.is_declared(member, self._handler_rows())):
                     await self._declare(member)

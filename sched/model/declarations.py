@@ -34,7 +34,7 @@ _STRICTER: dict[str, Callable[[list[float]], float]] = {
 
 
 class Declaration(NamedTuple):
-    """What one version of an app says about the limit of a handler.
+    """The limit of a handler in one version of its app.
 
     limit: its name and rules, or None if the handler has no limit.
     since: when it was first declared.
@@ -161,7 +161,7 @@ def strictest(versions: Sequence[Rules]) -> Rules:
     A limit has one key. If a version counts by another key, its numbers for each key apply to the whole limit.
 
     >>> strictest([{"running": 9, "key": "a", "each": {"running": 2}}, {"running": 5, "rate": 1.0, "key": "b"}])
-    {'running': 2, 'rate': 1.0, 'key': 'b'}
+    {'running': 2, 'key': 'b', 'rate': 1.0}
     """
     key = next((rules["key"] for rules in reversed(versions) if rules.get("key")), None)
     each = [rules.get("each") or {} for rules in versions if rules.get("key") == key]

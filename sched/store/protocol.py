@@ -214,7 +214,7 @@ class Names(Protocol):
 
 
 @runtime_checkable
-class Declarations(Protocol):
+class WorkerLimits(Protocol):
     """An optional capability: the store knows which workers declare a limit. Without it, the last `announce` decides.
 
     The limits of all live workers count, and the stricter number of each (`rota.sched.model.declarations`).

@@ -8,7 +8,7 @@ from rota.sched.base.errors import NotFound
 from rota.sched.model.limits import EnforceLimits, announced, changed
 from rota.sched.store.common.admission import COUNTED, Admitting, add_waits, limits_in_use, next_turns
 from rota.sched.store.common.find_limits import find_limits
-from rota.sched.store.common.regate import Changing, Regating, next_portion, store_limits
+from rota.sched.store.common.regate import ChangingLimits, Regating, next_portion, store_limits
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -22,7 +22,7 @@ __all__ = ["COUNTED", "Limiting", "add_waits", "announce_limits", "change_limits
 """Stores of other people import all of these from here."""
 
 
-class Limiting(Admitting, Changing, Protocol):
+class Limiting(Admitting, ChangingLimits, Protocol):
     """The statements that a store provides for limits."""
 
 

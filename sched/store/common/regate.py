@@ -36,7 +36,7 @@ class Progress(NamedTuple):
     again: bool = False
 
 
-class Changing(Protocol):
+class ChangingLimits(Protocol):
     """The statements with which every store changes limits."""
 
     def clock(self) -> Steps[datetime]:
@@ -56,7 +56,7 @@ class Changing(Protocol):
 
 
 @runtime_checkable
-class Regating(Changing, NamedLimits, Protocol):
+class Regating(ChangingLimits, NamedLimits, Protocol):
     """The statements of a store that renews the gates of held runs. Other stores do so when a run has its turn."""
 
     @abstractmethod
@@ -79,7 +79,7 @@ class Regating(Changing, NamedLimits, Protocol):
         """The limits of those groups in which one of the next runs has gates that are out of date."""
 
 
-def store_limits(store: Changing, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Steps[None]:
+def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Steps[None]:
     """Stores limits, and applies their new rules and gates to the runs that wait."""
     yield from store.write_limits(new)
     regated = any(_reach(old.get(name)) != _reach(limit) for name, limit in new.items())
