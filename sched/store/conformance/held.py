@@ -13,6 +13,7 @@ from rota.sched.timing.schedule import after, every
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun
+    from rota.sched.model.edits import Change
     from rota.sched.store.conformance.testbed import House
 
 _ME = "me@here"
@@ -131,3 +132,17 @@ def test_an_extra_run_of_a_paused_schedule_passes_its_limit(house: House) -> Non
     house.change(job.id, Pause(_ME))
     extra = house.change(job.id, Trigger(_ME))
     assert [run.key for run in gate.begin()] == [extra.key]
+
+
+def test_a_changed_replacement_still_waits_for_the_job_that_it_replaces(house: House) -> None:
+    gate = _Gate(house)
+    gate.submit(1, key="sync", on_conflict="replace")
+    (old,) = gate.begin()
+    gate.submit(2, key="sync", on_conflict="replace")
+    changes: list[Change[Any]] = [Update(_ME, args={"n": 3}), Pause(_ME), Resume(_ME)]
+    for change in changes:
+        assert gate.claim() == []
+        house.change("sync", change)
+    assert gate.claim() == []
+    gate.end(old)
+    assert gate.keys(1) == ["3"]
