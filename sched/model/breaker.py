@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.arguments import check_count, check_flags, check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.model.circuit import NEVER, SWEPT, circuit_of
-from rota.sched.model.gates import given_key
+from rota.sched.model.circuit import NEVER, circuit_of
+from rota.sched.model.gates import SWEPT, given_key
 from rota.sched.model.policy import classes, positive
 
 if TYPE_CHECKING:

@@ -39,8 +39,6 @@ LEVELS = 8
 """After its pause, a breaker lets one run through, then two, four, and this many. Then it is closed."""
 KEY_ROW = "key:"
 """The prefix of the rows of keys. Their `own` has the `limit` and the `key`."""
-SWEPT = "swept"
-"""The entry in the state of a limit whose keys may have rows: the time when idle ones were last deleted."""
 
 _ENTRIES = ("until", "since", "by", "why", "last", "heard", "out", "opened", "level", "left", "tried", "excused")
 

@@ -29,6 +29,8 @@ JOB = "job:"
 
 That is the run's own job if its runs must not overlap, or else the job that it replaces (`Policy.after`).
 """
+SWEPT = "swept"
+"""The entry in the state of a limit whose keys may have rows: the time when idle ones were last deleted."""
 JOB_ID = r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
 """The id of a job, as a regular expression of Python and of Postgres. A policy that someone has edited can have anything else."""
 
@@ -130,7 +132,7 @@ class StoredLimit:
     @property
     def useless(self) -> bool:
         """Whether nothing uses the limit any more."""
-        return not (self.handlers or self.own or self.state.get("until"))
+        return not (self.handlers or self.own or self.state.get("until") or SWEPT in self.state)
 
 
 def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None:

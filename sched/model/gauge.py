@@ -6,7 +6,8 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.model.circuit import KEY_ROW, NEVER, SWEPT, Circuit, circuit_of, key_row
+from rota.sched.model.circuit import KEY_ROW, NEVER, Circuit, circuit_of, key_row
+from rota.sched.model.gates import SWEPT
 from rota.sched.model.groups import gates_in, queue_in
 from rota.sched.model.limits import JOB, StoredLimit, rate_text
 

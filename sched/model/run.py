@@ -264,7 +264,12 @@ class Run(NamedTuple):
         run = self._replace(attempt=self.attempt - 1, losses=self.losses + 1, errors=errors)
         if event == "poison":
             return event, run.ended("dead", f"poison: {run.losses} workers were lost while they ran it", now)
-        return event, run._replace(state="waiting", owner=None, fence=None, ready_at=now)
+        return event, run._replace(state="waiting", owner=None, fence=None, ready_at=now, dispatch=self._kept_dispatch)
+
+    @property
+    def _kept_dispatch(self) -> int:
+        """The number of a run that waits for a scheduler again. If it gives up a slot, its message must not begin it any more."""
+        return 0 if self.limits else self.dispatch
 
     def recovered(
         self,
@@ -324,12 +329,9 @@ class Run(NamedTuple):
     def published_again(self, why: Literal["adopt", "missing", "given up"], now: str) -> Run:
         """The run has lost its message, so a scheduler publishes another. A retry keeps its time."""
         ready = min(filter(None, [self.ready_at, max(now, self.retry_at or now)]))
-        dispatch = (
-            0 if self.limits else self.dispatch
-        )  # it gives up its slot, so its message must not begin it any more
         errors = with_error(self.errors, entry(self.attempt + 1, "MessageLost", LOST_MESSAGES[why]), now)
         audits = min(self.audits + (why == "missing"), DOUBTS)
-        return self._replace(ready_at=ready, dispatch=dispatch, audits=audits, errors=errors)
+        return self._replace(ready_at=ready, dispatch=self._kept_dispatch, audits=audits, errors=errors)
 
     def without_handler(self, seen: str | None, now: str, after: float) -> Run:
         """A worker lacks the run's handler. The run is dead if no worker has had it for `after` seconds.

@@ -6,8 +6,8 @@ import json
 from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
-from rota.sched.model.circuit import SWEPT, key_row
-from rota.sched.model.gates import JOB
+from rota.sched.model.circuit import key_row
+from rota.sched.model.gates import JOB, SWEPT
 from rota.sched.model.groups import gates_in
 from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.regate import without_outdated

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import UsageError
-from rota.sched.model.circuit import KEY_ROW, SWEPT, circuit_of, key_row
+from rota.sched.model.circuit import KEY_ROW, circuit_of, key_row
+from rota.sched.model.gates import SWEPT
 from rota.sched.model.groups import gates_in
 from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed
 from rota.sched.store.common.find_limits import find_limits
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
 
 SWEEP_EVERY, SWEEP_MOST = timedelta(minutes=1), 200
 """While keys of a limit fail, the rows of its idle keys are deleted this often, and this many in one transaction."""
-_LONG_OVER = "2000-01-01T00:00:00.000000Z"
 
 
 class Pausing(Limiting, Protocol):
@@ -41,7 +41,7 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
     if name not in known and isinstance(change, ReportOutcomes):
         return  # the limit was removed meanwhile
     limit = known.get(name) or changed((yield from store.known_limits()), PauseLimit(name, 0, ""), now)
-    if key is not None and limit.key is None:
+    if key is not None and limit.key is None and SWEPT not in limit.state:  # a renamed limit may still have paused keys
         raise UsageError(f"limit {name} has no keys: leave out the key, or give the limit a key in the code")
     old = limit if key is None else StoredLimit(row_name, own={"limit": name, "key": key})
     if SWEPT in limit.state:
@@ -79,8 +79,7 @@ def _sweep(store: Pausing, limit: StoredLimit, now: datetime) -> Steps[dict[str,
     ]
     if SWEPT in limit.state and len(idle) > SWEEP_MOST:
         return {name: StoredLimit(name) for name in idle[:SWEEP_MOST]}
-    # The limit of a queue that has no rules exists only while it has a pause, even one that is over.
-    state = {**({"until": _LONG_OVER} if ":" in limit.name else {}), **limit.state, SWEPT: rfc3339(now)}
+    state = {**limit.state, SWEPT: rfc3339(now)}
     return {**{name: StoredLimit(name) for name in idle}, limit.name: replace(limit, state=state)}
 
 

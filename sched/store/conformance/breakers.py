@@ -134,6 +134,16 @@ def test_keys_are_resumed_alone_or_with_their_limit(house: House) -> None:
     assert (_paused_keys(gate), _keys(gate.begin())) == (["4"], [1, 3])
 
 
+def test_the_former_name_of_a_limit_keeps_its_paused_keys_until_they_are_resumed(house: House) -> None:
+    gate = _Gate(house, Limit("smtp", key="n"))
+    for key in "12":
+        gate.change(PauseLimit("smtp", None, "me", key=key))
+    gate.announce(Limit("mail", key="n"))
+    gate.change(PauseLimit("smtp", 0, "me", key="2"))
+    assert _paused_keys(gate) == ["1"]
+    assert list(gate.change(PauseLimit("smtp", 0, "me"))) == ["mail"]
+
+
 def test_a_long_key_can_be_paused(house: House) -> None:
     gate = _Gate(house, Limit("smtp", key="n"))
     keys = ["é" * 100 + end for end in "ab"]

@@ -1,9 +1,10 @@
-"""Runs that a worker leaves to newer workers, because it lacks their handler or does not know their arguments."""
+"""Runs that a worker leaves to others, because it lacks their handler, does not know their arguments, or is lost."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import pytest
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import SetLimit
 from rota.sched.model.run import entry
@@ -49,3 +50,17 @@ def test_the_next_attempt_learns_since_when_the_arguments_are_unknown(house: Hou
         (begun,) = house.begin(worker, *house.claim(scheduler))
         seen.append(begun.unknown_at)
     assert seen == [None, "1.5", None]
+
+
+@pytest.mark.parametrize("limit_first", [True, False])
+def test_the_message_of_a_lost_worker_does_not_begin_a_run_past_its_limit(house: House, *, limit_first: bool) -> None:
+    limit = house.store.limits(SetLimit("queue:mail", running=1))
+    if limit_first:
+        house.run(limit)
+    scheduler, worker, dispatch, _ = house.started()
+    house.lose(scheduler, worker)
+    if not limit_first:
+        house.run(limit)
+    worker = house.join("worker")
+    assert house.begin(worker, dispatch) == []
+    assert len(house.begin(worker, *house.claim(scheduler))) == 1

@@ -34,6 +34,8 @@ _NAMED = _LIMITS.where(t.limit.c.name.in_(sa.bindparam("names", expanding=True))
 _OPTIONS = sa.select(t.handler.c.name, t.handler.c.options)
 _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(sa.bindparam("names", expanding=True)))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
+_HAS_MESSAGE = sa.or_(_r.ready_at.is_(None), _r.dispatch != 0)
+"""A run that has lost its worker waits for a scheduler, but the broker can still deliver its message."""
 _IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
 _IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
 """Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
@@ -91,7 +93,7 @@ class Limits(Base):
         # Waits for claims that do not know a new limit yet.
         live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
         yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
-        runs = yield from self.lock_free_runs(_r.state.in_(states_that(is_admitted)), _r.ready_at.is_(None))
+        runs = yield from self.lock_free_runs(_r.state.in_(states_that(is_admitted)), _HAS_MESSAGE)
         limits, now = (yield from self.limits_of(runs)), (yield from self.now())
         outside_ = [run for run in runs if outside(limits(run), run, name)]
         yield from self.write(run.withdrawn(now) for run in outside_ if run.state != "running")

@@ -37,12 +37,12 @@ on conflict (name) do update set handlers = excluded.handlers, key = excluded.ke
 """
 
 # Claims that do not know a new limit yet have locked their members. They have ended when this returns. Running runs continue, but
-# count from now on.
+# count from now on. A run that has lost its worker has a `ready_at`, but the broker can still deliver its message.
 CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
 WITHDRAW = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, policy, state = 'running' as runs from rota.run r
-  where r.{ALIVE} and r.ready_at is null and exists (
+  where r.{ALIVE} and (r.ready_at is null or r.dispatch <> 0) and exists (
     select from rota.limits l where {covers("r")}
       and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
   order by 1, 2 for update skip locked

@@ -174,8 +174,10 @@ EXPIRE = _end(
 _WORKER_LOST = """jsonb_build_object('attempt', r.attempt, 'type', 'WorkerLost',
   'message', concat('worker ', r.owner, ' was lost'), 'interruption', true)"""
 
+# A run with limits gives up its slot, so its message must not begin it any more.
 REQUEUE = f"""{_LIVES_ON}
 update rota.run r set state = 'waiting', owner = null, fence = null, losses = losses + 1, attempt = attempt - 1,
+  dispatch = case when r.limits is null then r.dispatch else 0 end,
   errors = {with_error("r.errors", _WORKER_LOST)}, ready_at = clock_timestamp() from x where {SAME_RUN} returning 1
 """
 
