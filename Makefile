@@ -19,7 +19,7 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python tools setup upgrade up down demo chaos fuzz quick test test-latest test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools setup upgrade up down demo chaos fuzz crossings quick test test-latest test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -55,6 +55,10 @@ chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=
 
 fuzz: setup ## send hostile inputs to every interface while valid jobs run (N=10000 SEED=)
 	@$(VENV)/python tests/fuzz/run.py $(if $(N),-n $(N)) $(if $(SEED),--seed $(SEED))
+
+crossings: setup ## let a state machine cross features on a virtual clock, on new seeds (MINUTES=2 SEED= STORE=sqlite|postgres)
+	@$(if $(filter sqlite,$(STORE)),,$(SERVICES) run --) $(VENV)/python tests/crossings/run.py $(if $(MINUTES),--minutes $(MINUTES)) \
+	  $(if $(SEED),--seed $(SEED)) $(if $(STORE),--store $(STORE))
 
 quick: lint ## run the linters and the tests that need no server, in about a minute (TESTS="options for pytest")
 	@$(VENV)/pytest -q -n auto --quick tests/unit tests/store tests/broker tests/field $(TESTS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client
     from rota.sched.handlers.app import App
     from rota.sched.model.attempts import Dispatch, End, Standing
+    from rota.sched.store.protocol import WorkerLimits
 
 
 class Trusted:
@@ -36,6 +37,7 @@ class SimulatedWorker:
         self._run, self._store = client.run, client.store
         self.app, self._limits = app, limits
         self.queues = sorted({handler.queue for handler in app.handlers.values()})
+        self._declare(None)
         self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
         self._outcomes = Outcomes(f"worker {self.member}")
         self.announce()
@@ -44,11 +46,14 @@ class SimulatedWorker:
 
     def announce(self) -> None:
         """Announces the handlers. The store forgets those that no worker has announced for a while."""
+        self._declare(self.member)
+
+    def _declare(self, member: int | None) -> None:
         rows = []
         for handler in self.app.handlers.values():
             options = {name: value for name, value in handler.options.items() if self._limits or name != "limit"}
             rows.append(HandlerRow(handler.name, self.app.name, handler.queue, handler.schema, options))
-        self._run(self._store.announce(rows, self.queues))
+        self._run(cast("WorkerLimits", self._store).declare(member, rows, self.queues))
 
     def beat(self) -> None:
         """Sends a heartbeat."""

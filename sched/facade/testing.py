@@ -134,6 +134,7 @@ class Sandbox:
         self._store = SqlStore(f"sqlite:///{self._folder.name}/jobs.db")
         self._store.durable = False
         self._store.adjust = self._tick
+        self._store.bookmarks.window = 10**9  # each look sees all keys, so it knows which one has room next
         self._store.migrate()
         self.client = Client(self._store, "test")
         """A client for the sandbox's store, to submit, change, cancel and look at jobs."""

@@ -68,6 +68,10 @@ class SimulatedScheduler:
         """Sends a heartbeat."""
         self._run(self._store.beat(self.member, {}))
 
+    def leave(self) -> None:
+        """Ends the membership."""
+        self._run(self._store.leave(self.member))
+
     def sweep(self) -> None:
         """Recovers the runs of workers that are gone."""
         self.beat()

@@ -89,6 +89,11 @@ def test_each_key_has_its_own_rate(rota_sandbox):
     assert minutes(rota_sandbox.advance("1h")) == [0, 0, 1, 2]
 
 
+def test_advance_finds_the_next_start_among_many_keys(rota_sandbox):
+    rota_sandbox.client.submit_many(load.call(f"customer-{n}") for n in range(120) for _ in range(2))
+    assert minutes(rota_sandbox.advance("1h")) == [0] * 120 + [1] * 120
+
+
 def test_held_runs_do_not_hide_other_jobs_that_are_due(rota_sandbox, monkeypatch):
     monkeypatch.setattr("rota.sched.scheduler.simulated.BATCH", 2)
     rota_sandbox.client.submit_many(transfer.call(n) for n in range(9))

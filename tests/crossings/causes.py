@@ -1,0 +1,98 @@
+"""Why a run may wait. A run without such a cause has to be published, and `explain` must not name another."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from tests.crossings.model import expect
+from tests.crossings.world import Promise
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from datetime import datetime
+
+    from tests.crossings.model import Job, Rule, Run
+    from tests.crossings.world import World
+
+PACE = timedelta(seconds=0.2)
+"""The time by which a rate may be late."""
+DEFERRED = timedelta(seconds=61)
+"""The longest pause after a worker has lacked a handler."""
+CAUSES = {
+    "paused": {"paused", "queue paused"},
+    "not_due": {"not due"},
+    "replaces": {"replaces"},
+    "no_scheduler": {"no scheduler"},
+    "no_worker": {"no worker"},
+}
+"""Codes of `explain`, each with the causes that make it true."""
+
+
+class RunsWaitForACause(Promise):
+    """Checks all waiting runs when the scheduler has nothing left to publish, and a few explanations of each situation."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._published: list[tuple[datetime, Job, str]] = []
+        self._explained: Counter[object] = Counter()
+
+    def published(self, run: Run) -> None:
+        self._published.append((self.world.now, run.job, run.job.args["customer"]))
+
+    def stepped(self) -> None:
+        for run in self.model.runs("pending"):
+            if not run.job.recurring:
+                causes = self._causes(run)
+                expect(causes or not self.world.settled, f"{run} is not published, although nothing holds it")
+                situation = frozenset(causes), self.world.settled, run.published
+                self._explained[situation] += 1
+                if self._explained[situation] in {1, 10}:
+                    self._check_explanation(run, causes)
+
+    def _check_explanation(self, run: Run, causes: set[str]) -> None:
+        reasons = self.world.client.explain(run.job.id)
+        said = f"explain says of {run}, which waits for {sorted(causes)}: {[each[:2] for each in reasons]}"
+        codes, limits = {each.code for each in reasons}, re.findall(r"[Ll]imit (\S+) has held", said)
+        expect(not codes & {"succeeded", "running", "dead", "cancelled", "unknown"}, said)
+        for code in codes & CAUSES.keys():
+            expect(causes & CAUSES[code], f"{said}, but {code} is not true")
+        if self.world.settled and not causes & {"paused", "queue paused", "no worker", "replaces"}:
+            expect({f"limit {name}" for name in limits} <= causes, f"{said}, but the limit has room")
+        if not causes & {"published", "deferred", "not due"}:
+            for cause, code in (("paused", "paused"), ("queue paused", "paused"), ("no scheduler", "no_scheduler")):
+                expect(cause not in causes or code in codes, f"{said}, and misses the cause {cause!r}")
+
+    def _causes(self, run: Run) -> set[str]:
+        world, job, now = self.world, run.job, self.world.now
+        facts = {
+            "paused": job.paused,
+            "queue paused": job.queue in self.model.paused_queues,
+            "not due": run.due > now,
+            "no scheduler": world.scheduler is None,
+            "no worker": not any(app.name == job.queue and job.handler in app.handlers for app in self.model.apps),
+            "published": any(message.run is run for message in world.messages),
+            "deferred": run.refused and run.refused[-1] + DEFERRED > now,
+            "replaces": any(old.run().state == "running" for old in job.replaces),
+        }
+        return {*(cause for cause, true in facts.items() if true), *self._full_limits(job)}
+
+    def _full_limits(self, job: Job) -> Iterator[str]:
+        for rule in self.model.rules(job):
+            if self.model.paused(rule, self.world.now) or self._full(rule):
+                yield f"limit {rule.name}"
+
+    def _full(self, rule: Rule) -> bool:
+        """Whether a limit may be without room. Each message counts as a slot, although some are no longer valid."""
+        world, covers = self.world, self.model.covers
+        waiting = sum(covers(rule, message.run.job) for message in world.messages)
+        active = waiting + sum(covers(rule, attempt.message.run.job) for attempt in world.attempts)
+        if active >= (rule.running or 1e9) or (active and rule.scope in self.model.opened):
+            return True
+        if rule.rate is None:
+            return False
+        since = world.now - PACE - timedelta(seconds=1 / rule.rate)
+        recent = (job for at, job, customer in self._published if at > since and rule.customer in {None, customer})
+        return bool(waiting) or any(rule.name in self.model.limits(job) for job in recent)

@@ -1,0 +1,59 @@
+"""The choices of one seed, and the list of the steps that it chooses from."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeVar
+
+from tests.crossings.apps import CUSTOMERS, VERSIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from tests.crossings.world import World
+
+T = TypeVar("T")
+Step = Callable[["World", "Dice"], None]
+
+STEPS: dict[Step, tuple[float, bool]] = {}
+"""Each step with its weight, and whether every seed uses it."""
+
+
+class Impossible(Exception):  # noqa: N818 - no error
+    """The world has nothing for this step. The machine draws another one."""
+
+
+def step(weight: float, *, always: bool = False) -> Callable[[Step], Step]:
+    """Adds a step to the machine."""
+
+    def add(function: Step) -> Step:
+        STEPS[function] = weight, always
+        return function
+
+    return add
+
+
+class Dice(random.Random):
+    """Each seed uses only some handlers, customers and steps. These then meet much more often than all of them would."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        every = [(app, name) for app, versions in VERSIONS.items() for name in versions[-1].handlers]
+        self.handlers = self.sample(every, self.choice((1, 2, 2, 4)))
+        self.customers = self.sample(CUSTOMERS, self.choice((2, 2, 4)))
+        by_name = sorted(STEPS.items(), key=lambda item: item[0].__name__)
+        self._weights = {each: weight * (always or self.choice((0, 1, 3))) for each, (weight, always) in by_name}
+
+    def step(self) -> Step:
+        return self.choices([*self._weights], [*self._weights.values()])[0]
+
+    def one(self, things: Iterable[T]) -> T:
+        """Draws one of `things`. Ends the step if there is none."""
+        things = list(things)
+        if not things:
+            raise Impossible
+        return self.choice(things)
+
+    def chance(self, part: float) -> bool:
+        return self.random() < part

@@ -1,0 +1,96 @@
+"""Takes the steps of a seed, and then lets every job run that is left."""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from rota import Client
+
+from tests.crossings import causes, promises, steps_of_members, steps_of_operators, steps_of_programs
+from tests.crossings.apps import VERSIONS
+from tests.crossings.dice import Dice, Impossible
+from tests.crossings.model import Finding, expect
+from tests.crossings.stores import seeded_store
+from tests.crossings.world import World
+
+if TYPE_CHECKING:
+    from tests.crossings.dice import Step
+
+STEPS = 120
+"""The number of steps of a seed."""
+PROMISES = (
+    promises.OneEffectForEachTick,
+    promises.NoTickIsLost,
+    promises.NoJobDiesByItself,
+    promises.OldDataNeverWins,
+    promises.NothingPausedRuns,
+    promises.NoLimitIsExceeded,
+    promises.BreakersJudgeTheService,
+    causes.RunsWaitForACause,
+)
+
+
+def cross(url: str, seed: int) -> list[str]:
+    """Runs a seed on an empty store, and returns what has happened. Raises a `Finding` with the steps that led to it."""
+    with seeded_store(url, seed) as place, closing(Client(place.store, "ann")) as client:
+        world, dice = World(place, client), Dice(seed)
+        world.promises = [promise(world) for promise in PROMISES]
+        try:
+            for first in (steps_of_members.start_scheduler, steps_of_members.start_worker, steps_of_programs.submit):
+                _take(first, world, dice)
+            taken = 0
+            while taken < STEPS:
+                with suppress(Impossible):
+                    _take(dice.step(), world, dice)
+                    taken += 1
+            _clear_the_way(world)
+            _run_the_rest(world)
+        except Exception as error:
+            replay = f"make crossings SEED={seed} STORE={type(place).__name__.lower()} MINUTES=0"
+            raise Finding("\n".join([*world.log, f"{type(error).__name__}: {error}", replay])) from error
+        return world.log
+
+
+def _take(step: Step, world: World, dice: Dice) -> None:
+    world.tick()
+    step(world, dice)
+    world.tell("stepped")
+
+
+def _clear_the_way(world: World) -> None:
+    """Ends all pauses, and finishes the deploys."""
+    model = world.model
+    world.say("the last deploy")
+    if world.scheduler is None:
+        world.start_scheduler()
+    for worker in list(world.workers):
+        world.remove_worker(worker, killed=False)
+    for versions in VERSIONS.values():
+        world.start_worker(versions[-1])
+    for job in steps_of_operators.living(world):
+        if job.paused:
+            steps_of_operators.resume(world, job)
+    while model.paused_queues:
+        world.client.resume_queue(model.paused_queues.pop())
+    for scope in [scope for scope, until in model.pauses.items() if until > world.now + timedelta(days=1)]:
+        steps_of_operators.end_pause(world, scope)
+
+
+def _run_the_rest(world: World) -> None:
+    """Every run that is alive has to succeed. Under the tightest limit, one of them starts in each round."""
+    left = world.model.runs("pending")
+    for _ in range(2 * len(left) + 5):
+        if not left:
+            return
+        world.wait(max(timedelta(seconds=62), min(run.due for run in left) - world.now))
+        world.publish()
+        world.tell("stepped")
+        for message in list(world.messages):
+            if takers := world.takers(message):
+                world.deliver(message, takers[0])
+        for attempt in list(world.attempts):
+            world.end(attempt, None)
+        left = [run for run in left if run.alive]
+    expect(not left, f"these runs never start: {[*map(str, left)]}")

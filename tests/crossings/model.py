@@ -1,0 +1,198 @@
+"""What the machine knows about jobs and limits, from its own requests and from what its members have seen.
+
+The model shares no rule with Rota. The promises compare the two.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from tests.crossings.apps import START
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rota import App, Limit
+
+NEVER = START + timedelta(days=365_000)
+
+Scope = tuple[str, str | None]
+"""The name of a limit, and a customer or None for all."""
+
+
+class Finding(AssertionError):  # noqa: N818 - the word of the reports
+    """Rota has broken a promise."""
+
+
+def expect(holds: object, otherwise: str) -> None:
+    if not holds:
+        raise Finding(otherwise)
+
+
+@dataclass(eq=False)
+class Job:
+    """A job or a schedule.
+
+    hours: the time between the ticks of a submitted schedule. None for other jobs.
+    alone: its runs must not overlap.
+    over: it is a schedule that a user or a deploy has ended.
+    replaces: the earlier jobs with its key.
+    most: the `max_runs` of a schedule.
+    runs: the runs of a schedule that were published, by tick. Another job has its one run from its submit on, under "".
+    """
+
+    id: str
+    name: str
+    queue: str
+    handler: str
+    args: dict[str, Any]
+    submitted: datetime
+    tenant: str | None = None
+    key: str | None = None
+    recurring: bool = False
+    declared: bool = False
+    hours: int | None = None
+    alone: bool = False
+    most: int | None = None
+    paused: bool = False
+    cancelled: bool = False
+    over: bool = False
+    replaced: bool = False
+    replaces: list[Job] = field(default_factory=list)
+    runs: dict[str, Run] = field(default_factory=dict)
+
+    def __str__(self) -> str:
+        return f"{self.name} ({self.queue}.{self.handler})"
+
+    def run(self, tick: str = "") -> Run:
+        tick = tick if self.recurring else ""
+        return self.runs.setdefault(tick, Run(self, tick, "cancelled" if self.cancelled else "pending"))
+
+    @property
+    def alive(self) -> bool:
+        return not (self.cancelled or self.over) if self.recurring else self.run().alive
+
+    def cancel(self, *, running: bool) -> None:
+        """Ends the runs that wait. With `running`, no attempt follows those that are running."""
+        self.cancelled = True
+        for run in self.runs.values():
+            run.last |= running
+            if run.state == "pending":
+                run.state = "cancelled"
+
+
+@dataclass(eq=False)
+class Run:
+    """A tick of a job.
+
+    due: the time before which it must not begin.
+    published: a scheduler has published it at least once.
+    extra: a user has triggered it.
+    last: the attempt that is running must not be followed by another.
+    refused: the times at which workers did not know its handler or an argument.
+    """
+
+    job: Job
+    tick: str
+    state: Literal["pending", "running", "succeeded", "dead", "cancelled"]
+    due: datetime = START
+    published: bool = False
+    extra: bool = False
+    last: bool = False
+    losses: int = 0
+    refused: list[datetime] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        return f"{self.job}{self.tick and '@'}{self.tick}"
+
+    @property
+    def alive(self) -> bool:
+        return self.state in {"pending", "running"}
+
+
+class Rule(NamedTuple):
+    """The numbers of a limit for all its runs, or for those of one customer. `rate` counts per second."""
+
+    name: str
+    customer: str | None
+    running: int | None
+    rate: float | None
+
+    @property
+    def scope(self) -> Scope:
+        return self.name, self.customer
+
+    def __str__(self) -> str:
+        return f"limit {self.name}" + (f" for {self.customer!r}" if self.customer else "")
+
+
+@dataclass
+class Model:
+    """All that the machine knows.
+
+    apps: the version of each live worker.
+    gone: the versions of the workers that have ended, in order.
+    holders: the latest job of each key.
+    overrides: the numbers that users have set, by limit and customer.
+    pauses: the ends of pauses, by limit and customer.
+    opened: the breakers that may be open or half open.
+    applied: the version whose schedules were stored last.
+    """
+
+    jobs: dict[str, Job] = field(default_factory=dict)
+    apps: list[App] = field(default_factory=list)
+    gone: list[App] = field(default_factory=list)
+    holders: dict[str, Job] = field(default_factory=dict)
+    paused_queues: set[str] = field(default_factory=set)
+    overrides: defaultdict[Scope, dict[str, Any]] = field(default_factory=lambda: defaultdict(dict))
+    pauses: dict[Scope, datetime] = field(default_factory=dict)
+    applied: App | None = None
+    opened: set[Scope] = field(default_factory=set)
+    numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+
+    def runs(self, *states: str) -> list[Run]:
+        return [run for job in self.jobs.values() for run in job.runs.values() if run.state in states]
+
+    def declared(self, job: Job) -> list[Limit]:
+        """The limits that the live workers declare for a job's handler. Without such a worker, the last one counts."""
+        live, gone = (
+            [app.handlers[job.handler] for app in apps if app.name == job.queue and job.handler in app.handlers]
+            for apps in (self.apps, self.gone)
+        )
+        return [handler.limit for handler in live or gone[-1:] if handler.limit]
+
+    def limits(self, job: Job) -> list[str]:
+        """The names of the limits that a job has to pass."""
+        tenant = [f"tenant:{job.tenant}"] if job.tenant else []
+        return [*sorted({limit.name for limit in self.declared(job)}), f"queue:{job.queue}", *tenant]
+
+    def rules(self, job: Job) -> Iterator[Rule]:
+        """The rules that a job has to pass. Of several versions, the stricter one counts. Users override the code."""
+        in_code = [handler.limit for app in self.apps for handler in app.handlers.values() if handler.limit]
+        for name in self.limits(job):
+            versions = [limit for limit in in_code if limit.name == name]
+            yield self._rule(name, None, versions)
+            if any(limit.key for limit in versions):
+                yield self._rule(name, job.args["customer"], [limit.each for limit in versions if limit.each])
+
+    def _rule(self, name: str, customer: str | None, versions: list[Any]) -> Rule:
+        numbers = {each: _least(getattr(version, each) for version in versions) for each in ("running", "rate")}
+        return Rule(name, customer, **numbers | self.overrides[name, customer])
+
+    def covers(self, rule: Rule, job: Job) -> bool:
+        return rule.name in self.limits(job) and rule.customer in {None, job.args["customer"]}
+
+    def pause(self, scope: Scope, until: datetime) -> None:
+        """Pauses a limit or one of its customers, unless it has a longer pause."""
+        self.pauses[scope] = max(until, self.pauses.get(scope, until))
+
+    def paused(self, rule: Rule, now: datetime) -> bool:
+        return self.pauses.get(rule.scope, now) > now
+
+
+def _least(numbers: Iterable[float | None]) -> float | None:
+    return min(filter(None, numbers), default=None)

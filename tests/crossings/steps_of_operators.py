@@ -1,0 +1,161 @@
+"""What people do to jobs, queues and limits."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+from rota import NotFound, Refused, after
+from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit, per_second
+
+from tests.crossings.dice import step
+from tests.crossings.model import NEVER, expect
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tests.crossings.dice import Dice
+    from tests.crossings.model import Job, Scope
+    from tests.crossings.world import World
+
+
+def living(world: World) -> list[Job]:
+    return [job for job in world.model.jobs.values() if job.alive]
+
+
+def changes(world: World, job: Job, request: Callable[[], Any]) -> bool:
+    """Whether Rota carries out a change. It may refuse only if the job was published, or is a schedule with an end."""
+    try:
+        request()
+    except (NotFound, Refused) as error:
+        world.say("  refused")
+        late = job.most or job.name == "campaign" if job.recurring else job.run().published
+        expect(late, f"{job} has not started, but cannot be changed: {error}")
+        return False
+    return True
+
+
+@step(1)
+def pause_job(world: World, dice: Dice) -> None:
+    job = dice.one(living(world))
+    world.say(f"pause {job}")
+    job.paused |= changes(world, job, lambda: world.client.pause(job.id))
+
+
+@step(1, always=True)
+def resume_job(world: World, dice: Dice) -> None:
+    resume(world, dice.one(job for job in living(world) if job.paused))
+
+
+def resume(world: World, job: Job) -> None:
+    world.say(f"resume {job}")
+    changes(world, job, lambda: world.client.resume(job.id))
+    job.paused = False
+
+
+@step(1)
+def update_job(world: World, dice: Dice) -> None:
+    job = dice.one(job for job in living(world) if not job.recurring)
+    args = {"n": next(world.model.numbers), "customer": dice.choice(dice.customers)}
+    later = dice.choice((None, None, timedelta(), timedelta(minutes=2)))
+    world.say(f"update {job} to {args} in {later}")
+    if changes(world, job, lambda: world.client.update(job.id, None if later is None else after(later), args=args)):
+        job.args = args
+        job.run().due = job.run().due if later is None else world.now + later
+
+
+@step(0.7)
+def cancel_job(world: World, dice: Dice) -> None:
+    job, running = dice.one(job for job in living(world) if not job.declared), dice.chance(0.5)
+    world.say(f"cancel {job} with running={running}")
+    world.client.cancel(job.id, running=running)
+    job.cancel(running=running)
+
+
+@step(0.5)
+def trigger(world: World, dice: Dice) -> None:
+    job = dice.one(job for job in living(world) if job.recurring and not job.alone)
+    world.say(f"trigger {job}")
+
+    def request() -> None:
+        job.run(world.client.trigger(job.id).key.scheduled_for).extra = True
+
+    changes(world, job, request)
+
+
+@step(2)
+def redrive(world: World, dice: Dice) -> None:
+    """Redrives a dead run. A job that was replaced stays ended. One that has only lost its key stays out."""
+    holders, dead = world.model.holders, world.model.runs("dead")
+    run = dice.one(run for run in dead if run.job.replaced or holders.get(run.job.key, run.job) is run.job)
+    world.say(f"redrive {run}")
+    world.client.redrive(run.job.id + (run.tick and f"@{run.tick}"))
+    run.state = "cancelled" if run.job.replaced else "pending"
+    run.due, run.last, run.losses, run.refused = world.now, False, 0, []
+
+
+@step(0.4)
+def pause_queue(world: World, dice: Dice) -> None:
+    queue = dice.one(job.queue for job in living(world))
+    world.say(f"pause queue {queue}")
+    world.client.pause_queue(queue)
+    world.model.paused_queues.add(queue)
+
+
+@step(1.5, always=True)
+def resume_queue(world: World, dice: Dice) -> None:
+    queue = dice.one(sorted(world.model.paused_queues))
+    world.say(f"resume queue {queue}")
+    world.client.resume_queue(queue)
+    world.model.paused_queues.remove(queue)
+
+
+# Limits, as `rota limits` changes them.
+
+
+def some_scope(world: World, dice: Dice) -> Scope:
+    """A limit that a job has to pass, or the part of it for the job's customer."""
+    return dice.choice([*world.model.rules(dice.one(living(world)))]).scope
+
+
+def change_limit(world: World, change: SetLimit | UnsetLimit | PauseLimit) -> None:
+    world.say(repr(change))
+    world.client.run(world.client.store.limits(change))
+
+
+@step(1.5)
+def set_limit(world: World, dice: Dice) -> None:
+    scope = some_scope(world, dice)
+    name, value = dice.choice((("running", 1), ("running", 2), ("running", 1000), ("rate", "1/m"), ("rate", "50/s")))
+    change_limit(world, SetLimit(*scope, **{name: value}))
+    world.model.overrides[scope][name] = per_second(value, name) if name == "rate" else value
+
+
+@step(0.5)
+def unset_limit(world: World, dice: Dice) -> None:
+    unset(world, dice.one(scope for scope, numbers in world.model.overrides.items() if numbers))
+
+
+def unset(world: World, scope: Scope) -> None:
+    change_limit(world, UnsetLimit(*scope))
+    for other, numbers in world.model.overrides.items():
+        if scope in {other, (other[0], None)}:
+            numbers.clear()
+
+
+@step(0.6)
+def pause_limit(world: World, dice: Dice) -> None:
+    (name, customer), seconds = some_scope(world, dice), dice.choice((None, 300))
+    change_limit(world, PauseLimit(name, seconds, "ann", key=customer))
+    world.model.pauses[name, customer] = NEVER if seconds is None else world.now + timedelta(seconds=seconds)
+
+
+@step(1, always=True)
+def resume_limit(world: World, dice: Dice) -> None:
+    end_pause(world, dice.one(scope for scope, until in world.model.pauses.items() if until > world.now))
+
+
+def end_pause(world: World, scope: Scope) -> None:
+    change_limit(world, PauseLimit(scope[0], 0, "ann", key=scope[1]))
+    for other in [other for other in world.model.pauses if scope in {other, (other[0], None)}]:
+        del world.model.pauses[other]

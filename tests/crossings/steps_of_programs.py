@@ -1,0 +1,141 @@
+"""The ways in which jobs and schedules get into the store."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+from rota import Conflict, after, cron
+
+from tests.crossings.apps import VERSIONS, title
+from tests.crossings.dice import Impossible, step
+from tests.crossings.model import Job, expect
+
+if TYPE_CHECKING:
+    from rota import App
+    from rota.sched.model.job import Call, JobRef
+
+    from tests.crossings.dice import Dice
+    from tests.crossings.world import World
+
+MOST_JOBS = 25
+"""Programs submit nothing while this many jobs are alive."""
+KEY_LIFE = timedelta(days=7)
+
+
+def draft(world: World, dice: Dice, **fields: Any) -> tuple[Job, Call]:
+    """A new job from the latest code, which older workers may not understand."""
+    if sum(job.alive for job in world.model.jobs.values()) >= MOST_JOBS:
+        raise Impossible
+    queue, name = dice.choice(dice.handlers)
+    handler, number = VERSIONS[queue][-1].handlers[name], next(world.model.numbers)
+    args = {"n": number, "customer": dice.choice(dice.customers)}
+    if "memo" in handler.schema["properties"] and dice.chance(0.25):
+        args["memo"] = "new"
+    return Job("", f"job-{number}", queue, name, args, world.now, **fields), handler.call(**args)
+
+
+def note(world: World, job: Job, ref: JobRef, delay: timedelta = timedelta()) -> None:
+    expect(not ref.duplicate, f"{job} is new, but the submit has returned an earlier job")
+    job.id = ref.id
+    world.model.jobs[job.id] = job
+    if not job.recurring:
+        job.run().due = world.now + delay
+
+
+def delay(dice: Dice) -> timedelta:
+    return timedelta(minutes=dice.choice((0, 0, 0, 0, 2, 30 * 24 * 60)))
+
+
+@step(2, always=True)
+def submit(world: World, dice: Dice) -> None:
+    (job, call), later = draft(world, dice, tenant=dice.choice((None, "acme"))), delay(dice)
+    world.say(f"submit {job} {job.args} for tenant {job.tenant} in {later}")
+    note(world, job, world.client.submit(call, after(later), tenant=job.tenant), later)
+
+
+@step(2, always=True)
+def submit_many(world: World, dice: Dice) -> None:
+    drafts = [draft(world, dice) for _ in range(dice.randint(3, 7))]
+    world.say(f"submit {', '.join(f'{job} {job.args}' for job, _ in drafts)}")
+    for (job, _), ref in zip(drafts, world.client.submit_many(call for _, call in drafts), strict=True):
+        note(world, job, ref)
+
+
+@step(3)
+def submit_with_key(world: World, dice: Dice) -> None:
+    """Submits under a key that another job may have. Sometimes it does so in a transaction, which may roll back."""
+    (job, call), later = draft(world, dice, key=dice.choice(("a", "a", "b"))), delay(dice)
+    mode = dice.choice(("refuse", "keep", "replace", "replace"))
+    how = dice.choice(("by itself", "by itself", "and commit", "and roll back"))
+    other = world.model.holders.get(job.key)
+    world.say(f"submit {job} {job.args} in {later} with key {job.key} and on_conflict={mode} {how}")
+    try:
+        with world.place.engine.connect() as connection:
+            options = {"key": job.key, "on_conflict": mode, "connection": None if how == "by itself" else connection}
+            ref = world.client.submit(call, after(later), **options)
+            if how == "and roll back":
+                return
+            connection.commit()
+    except Conflict:
+        taken = other is not None and (other.alive or world.now < other.submitted + KEY_LIFE)
+        expect(mode == "refuse" and taken, f"{job} is refused, although its key is free")
+        return
+    if other is not None and mode == "refuse":
+        expect(world.now > other.submitted + KEY_LIFE, f"{job} got the key of {other}")
+    elif other is not None and other.alive and mode == "keep":
+        expect(ref.id == other.id, f"{job} was stored next to {other}, which it should have kept")
+        return
+    elif other is not None and mode == "replace":
+        job.replaces = [*other.replaces, other]
+        other.replaced = other.alive or world.now < other.submitted + KEY_LIFE
+        other.cancel(running=True)
+    note(world, job, ref, later)
+    world.model.holders[job.key] = job
+
+
+@step(0.5)
+def submit_schedule(world: World, dice: Dice) -> None:
+    if sum(job.hours is not None for job in world.model.jobs.values()) >= 2:
+        raise Impossible
+    job, call = draft(world, dice, recurring=True, hours=dice.choice((1, 12)), most=dice.choice((None, None, 2)))
+    policies = {"overlap": dice.choice(("allow", "skip", "wait")), "max_runs": job.most}
+    job.alone = policies["overlap"] != "allow"
+    if dice.chance(0.3):
+        policies |= {"misfire": "run_all", "catchup_limit": 3}
+    world.say(f"submit {job} {job.args} every {job.hours} h with {policies}")
+    note(world, job, world.client.submit(call, cron(f"0 */{job.hours} * * *", **policies), name=job.name))
+
+
+@step(1)
+def apply(world: World, dice: Dice) -> None:
+    """A deploy stores the schedules that its version declares."""
+    model, client, prune = world.model, world.client, dice.chance(0.5)
+    app = model.applied if model.applied and dice.chance(0.4) else dice.choice(VERSIONS["pay"])
+    world.say(f"apply {title(app)} with prune={prune}")
+    planned, done = (client.apply(app, prune=prune, dry_run=dry) for dry in (True, False))
+    expect([each[:2] for each in planned] == [each[:2] for each in done], f"the dry run said {planned}, not {done}")
+    changed = [each.name for each in done if each.what in {"added", "changed"}]
+    expect(app is not model.applied or not changed, f"the same code has changed {changed}")
+    model.applied = app
+    rows = {row["id"]: row for row in client.schedules() if row["policy"] and row["policy"].get("app")}
+    _note_declared(world, app, rows, {each.name for each in done if each.what in {"removed", "changed"}})
+    expect("report" not in app.schedules or "report" in [row["name"] for row in rows.values()], "report is not stored")
+
+
+def _note_declared(world: World, app: App, rows: dict[str, Any], edited: set[str]) -> None:
+    """Notes the schedules that have ended, and the new ones. A pause belongs to the name."""
+    jobs = world.model.jobs
+    before = {job.name: job for job in jobs.values() if job.declared}
+    for name, job in before.items():
+        if job.alive and job.id not in rows:
+            job.over = True
+            if name in edited:
+                job.cancel(running=False)
+    for id_, row in rows.items():
+        name = row["name"]
+        if id_ not in jobs:
+            job = jobs[id_] = Job(id_, name, app.name, row["handler"], row["args"], world.now)
+            job.recurring = job.declared = True
+            job.most, job.paused = app.schedules[name].when.max_runs, name in before and before[name].paused
+        expect(row["paused"] == jobs[id_].paused, f"the apply has changed the pause of {name}")

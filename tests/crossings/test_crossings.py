@@ -1,0 +1,31 @@
+"""The state machine finds nothing on fixed seeds. `make crossings` tries new ones."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.crossings.machine import cross
+from tests.crossings.model import Finding
+
+SQLITE = (0, 1, 2, 3)
+POSTGRES = (4, 5, 6, 7)
+
+
+@pytest.mark.parametrize("seed", SQLITE)
+def test_sqlite_keeps_its_promises(seed, tmp_path):
+    cross(f"sqlite:///{tmp_path}/jobs.db", seed)
+
+
+@pytest.mark.parametrize("seed", POSTGRES)
+def test_postgres_keeps_its_promises(seed, store_url):
+    cross(store_url, seed)
+
+
+def test_a_finding_names_its_seed_and_is_repeated_step_by_step(tmp_path, monkeypatch):
+    monkeypatch.setattr("rota.workers.simulated.SimulatedWorker._declare", lambda *_: None)
+    reports = []
+    for name in ("first", "second"):
+        with pytest.raises(Finding, match="make crossings SEED=1 STORE=sqlite") as found:
+            cross(f"sqlite:///{tmp_path}/{name}.db", 1)
+        reports.append(str(found.value))
+    assert reports[0] == reports[1]
