@@ -1,4 +1,7 @@
-"""The ways in which jobs and schedules get into the store."""
+"""The ways in which jobs and schedules get into the store.
+
+No two runs are due at the same microsecond. Postgres would order them by their places on disk, which no seed can repeat.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,9 @@ def submit(world: World, dice: Dice) -> None:
 def submit_many(world: World, dice: Dice) -> None:
     drafts = [draft(world, dice) for _ in range(dice.randint(3, 7))]
     world.say(f"submit {', '.join(f'{job} {job.args}' for job, _ in drafts)}")
-    for (job, _), ref in zip(drafts, world.client.submit_many(call for _, call in drafts), strict=True):
+    refs = world.client.submit_many((call, after(timedelta(microseconds=n))) for n, (_, call) in enumerate(drafts))
+    world.tick()
+    for (job, _), ref in zip(drafts, refs, strict=True):
         note(world, job, ref)
 
 
@@ -104,7 +109,8 @@ def submit_schedule(world: World, dice: Dice) -> None:
     if dice.chance(0.3):
         policies |= {"misfire": "run_all", "catchup_limit": 3}
     world.say(f"submit {job} {job.args} every {job.hours} h with {policies}")
-    note(world, job, world.client.submit(call, cron(f"0 */{job.hours} * * *", **policies), name=job.name))
+    when = cron(f"{job.args['n'] % 59 + 1} */{job.hours} * * *", **policies)
+    note(world, job, world.client.submit(call, when, name=job.name))
 
 
 @step(1)
