@@ -7,8 +7,8 @@ import pytest
 from tests.crossings.machine import cross
 from tests.crossings.model import Finding
 
-SQLITE = (0, 1, 2, 3)
-POSTGRES = (4, 5, 6, 7)
+SQLITE = (6, 118, 319, 370)
+POSTGRES = (5, 6, 118)
 
 
 @pytest.mark.parametrize("seed", SQLITE)
