@@ -102,7 +102,8 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
     run = attempt.run
     if run.failures < FORGIVEN:
         end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(run.failures + 1, random))
-    key = StoredLimit(limit.name, code={"key": limit.key}).key_of(run.tenant, run.args) if per_key else None
+    keyed = {"keyed": {"": {"key": limit.key, "default": attempt.handler.default_key}}}
+    key = StoredLimit(limit.name, code=keyed).key_of(run.tenant, run.args) if per_key else None
     return end._replace(hold=pause, hold_key=key, hold_again=run.failures >= _SUSPECT)
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import inspect
+import json
+from contextlib import suppress
 from functools import partial, update_wrapper
 from typing import (
     TYPE_CHECKING,
@@ -14,10 +16,11 @@ from typing import (
     TypeVar,
 )
 
+from rota.sched.base import storable
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
-from rota.sched.base.json_schema import linked
+from rota.sched.base.json_schema import as_json, linked
 from rota.sched.handlers.callables import called, name_of
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.returns import Returns
@@ -99,8 +102,23 @@ class Handler(Generic[P, R]):
     @property
     def options(self) -> dict[str, Any]:
         """The handler's retry policy, timeout and limit, as workers announce them to the store."""
-        limit = self.limit and {"name": self.limit.name, **self.limit.rules()}
+        limit = self.limit and given({"name": self.limit.name, **self.limit.rules(), "default": self.default_key})
         return given({"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit})
+
+    @property
+    def default_key(self) -> str | None:
+        """The key of a run that leaves out the argument by which the handler's limit counts. None if it has no default as JSON."""
+        parameter = self._signature.parameters.get((self.limit and self.limit.key) or "")
+        if (
+            parameter is None
+            or parameter.name == "tenant"
+            or parameter.default is parameter.empty
+            or parameter.default is None
+        ):
+            return None
+        with suppress(UsageError):
+            return storable.as_text(storable.loads(json.dumps(as_json(parameter.default, parameter.name))))
+        return None
 
     def __call__(self, *args: Any, **kwargs: Any) -> R:
         return self.function(*args, **kwargs)

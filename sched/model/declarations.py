@@ -126,9 +126,29 @@ def declared_limits(
         for row, _ in made:
             apps[row.name].add(row.app)
         foreign = {handler: _foreign_queues(namesakes[handler], mine, fleet) for handler, mine in apps.items()}
-        code = {**strictest(_deciding(made, fleet)), "except": {each: some for each, some in foreign.items() if some}}
+        code = {**_rules(made, fleet), "except": {each: some for each, some in foreign.items() if some}}
         found[name] = replace(known.get(name, StoredLimit(name)), handlers=sorted(apps), code=code)
     return {name: limit for name, limit in found.items() if limit != known.get(name)}
+
+
+def _rules(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> Rules:
+    """The rules of a limit. Its handlers may have different names for the key, and different defaults. The newest of each counts."""
+    keyed = {
+        row.name: given({"key": each.limit["key"], "default": each.limit.get("default")})
+        for row, each in sorted(made, key=lambda pair: _age(pair[1]))
+        if each.limit and each.limit.get("key")
+    }
+    versions, names = _deciding(made, fleet), {each["key"] for each in keyed.values()}
+    key = next((rules["key"] for rules in reversed(versions) if rules.get("key") in names), None)
+    found = strictest(
+        [{**rules, "default": None, **({"key": key} if rules.get("key") in names else {})} for rules in versions]
+    )
+    own = {handler: each for handler, each in keyed.items() if each != {"key": found.get("key")}}
+    return {**found, "keyed": own} if own and "key" in found else found
+
+
+def _age(each: Declaration) -> tuple[bool, str, str]:
+    return each.members is not None, each.since, str(each.limit)
 
 
 def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> list[Rules]:
@@ -140,7 +160,7 @@ def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> li
     if not found:
         latest = max(row.seen_at for row, _ in made)
         found = [each for row, each in made if row.seen_at == latest]
-    found.sort(key=lambda each: (each.members is not None, each.since, str(each.limit)))
+    found.sort(key=_age)
     return [each.limit for each in found if each.limit]
 
 

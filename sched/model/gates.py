@@ -88,7 +88,7 @@ class StoredLimit:
     name: its name, `queue:NAME` or `tenant:NAME`.
     handlers: the handlers that have it.
     code: the rules from the code, as `Limit.rules` returns them. `except` has, for a handler, the queues in which its name means the
-        handler of another app.
+        handler of another app. `keyed` has the `key` and its `default` for the handlers that have a default, or another key than `key`.
     own: the rules that users have set. They override those from the code. `keys` has the rules of single keys.
     state: its pause, and what `admission.py` notes.
     """
@@ -120,12 +120,14 @@ class StoredLimit:
             return queue not in self.code.get("except", {}).get(handler, ())
         return self.name in place_limits(queue, tenant)
 
-    def key_of(self, tenant: str | None, args: str) -> str:
-        """The key of a run, from its tenant or its arguments (JSON text). `gates` of the Postgres store does the same in SQL."""
-        text = tenant if self.key == "tenant" else None
-        if self.key and self.key != "tenant":
+    def key_of(self, tenant: str | None, args: str, handler: str = "") -> str:
+        """The key of a run, from its tenant or its arguments (JSON text). `key_of` of the Postgres store does the same in SQL."""
+        own = self.code.get("keyed", {}).get(handler, {})
+        key = own.get("key", self.key)
+        text = tenant if key == "tenant" else None
+        if key and key != "tenant":
             with suppress(ValueError, RecursionError, AttributeError):  # a row may hold anything
-                value = storable.loads(args).get(self.key)
+                value = storable.loads(args).get(key, own.get("default"))
                 text = None if value is None else storable.as_text(value)
         return stored_key(text or "")
 
@@ -167,7 +169,7 @@ def is_alone(run: Any) -> bool:
 
 
 def _gate(limit: StoredLimit, run: Any) -> list[str]:
-    return [limit.name, limit.key_of(run.tenant, run.args)]
+    return [limit.name, limit.key_of(run.tenant, run.args, run.handler)]
 
 
 def _json(value: object) -> str:

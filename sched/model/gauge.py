@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.circuit import KEY_ROW, NEVER, Circuit, circuit_of, key_row
@@ -138,6 +139,18 @@ class Gauge:
             if self._wait(queue, scope):
                 return f"its rate{whose} is {rate_text(rule['rate'])}"
         return "its turn comes next"
+
+
+def with_new_rates(old: StoredLimit | None, new: StoredLimit) -> StoredLimit:
+    """A changed limit whose next starts follow the latest ones at its new rates."""
+    if old is None or "next" not in new.state:
+        return new
+    starts = {}
+    for name, at in new.state["next"].items():
+        before, rate = (each.rule(name[1:] if name else None).get("rate") for each in (old, new))
+        if before and rate:
+            starts[name] = round(at - 1 / before + 1 / rate, 6)
+    return replace(new, state={**new.state, "next": starts})
 
 
 def _name(scope: str | None) -> str:

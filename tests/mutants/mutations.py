@@ -21,6 +21,7 @@ DUTIES = "sched/store/postgres/upkeep/sweep.py"
 MEMBERS = "sched/store/postgres/upkeep/members.py"
 DEAD = "sched/store/postgres/jobs/redrive.py"
 FIRING = "sched/store/postgres/jobs/fire_schedules.py"
+CROSSINGS = "tests/crossings/test_crossings.py"
 TURNS = "sched/store/postgres/jobs/admission.py"
 LIMITS = "sched/store/postgres/jobs/limits.py"
 CHANGING = "sched/store/postgres/jobs/changes.py"
@@ -845,5 +846,150 @@ MUTATIONS = (
         0,
         (Edit(EVENTS, " if sent is not Publish.UNKNOWN", ""),),
         (UNIT_EVENTS + "test_an_event_stays_in_the_store_until_the_broker_has_confirmed_it",),
+    ),
+    # Faults where features meet. The state machine has to find each of them with its fixed seeds.
+    Mutation(
+        "crossing-apply-restarts-ended-schedule",
+        0,
+        (
+            Edit(
+                "sched/store/common/apply.py",
+                "memory = yield from self._after_end(job)",
+                "memory = (yield from self._after_end(job))._replace(runs=0)",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-apply-fails-after-end",
+        0,
+        (
+            Edit(
+                "sched/model/declared_schedules.py",
+                "now) if schedule.end is None else next_tick(schedule, now, now)",
+                "now)",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-apply-undoes-pause",
+        0,
+        (
+            Edit(
+                "sched/store/common/apply.py",
+                "memory.cancelled(row.paused_by, row.paused_reason))",
+                "memory.cancelled(None, None))",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-old-worker-removes-limit",
+        0,
+        (Edit("sched/model/declarations.py", "[*others, new]", "[new]"),),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-limit-reaches-other-app",
+        0,
+        (
+            Edit(
+                "sched/model/declarations.py",
+                "for each, some in foreign.items() if some}",
+                "for each, some in foreign.items() if False}",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-old-worker-kills-new-job",
+        0,
+        (Edit("workers/judge_attempt.py", "return _left_to_others(attempt, error)", "pass"),),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-held-runs-keep-old-limits",
+        0,
+        (Edit("sched/store/common/regate.py", "if regated and isinstance(store, Regating):", "if False:"),),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-held-job-cannot-be-changed",
+        0,
+        (
+            Edit(
+                "sched/store/common/held.py",
+                "if len(runs) != 1 or not held.is_untouched",
+                "if True or not held.is_untouched",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-replaced-job-is-retried",
+        0,
+        (Edit("sched/store/common/on_conflict.py", "yield from store.mark(REPLACED, former, former, job.id)", "pass"),),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-replacement-does-not-wait",
+        0,
+        (
+            Edit(
+                "sched/store/common/on_conflict.py",
+                "return job._replace(policy=replace(job.policy, after=before))",
+                "return job",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-key-forgets-living-job",
+        0,
+        (
+            Edit(
+                "sched/store/sql/housekeeping.py",
+                "there = {job_id for (job_id,) in (yield Query(sa.union_all(stored, claimed)))}",
+                "there = set()",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-explain-forgets-skipped-ticks",
+        0,
+        (Edit("sched/client/show.py", "if row := (yield from _skipped(store, whole, tick)):", "if row := None:"),),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-explain-blames-only-the-limit",
+        0,
+        (
+            Edit(
+                "sched/client/explain_live.py",
+                "*_in_store(run, status, due=True), *_refused(run), *_held(run)]",
+                "*_held(run)]",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-long-keys-are-one-key",
+        0,
+        (
+            Edit(
+                "sched/model/gates.py",
+                'return f"{_plain(text[:KEY_LIMIT])}~{digest[:DIGEST]}"',
+                "return text[:KEY_LIMIT]",
+            ),
+        ),
+        (CROSSINGS,),
+    ),
+    Mutation(
+        "crossing-breaker-stays-half-open",
+        0,
+        (Edit("sched/model/circuit.py", " or self._quiet_until(min(since, self._time))", ""),),
+        (CROSSINGS,),
     ),
 )

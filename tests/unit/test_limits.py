@@ -70,7 +70,7 @@ def test_rules_are_described_for_people():
 def attempt_with(limit, **run):
     attempt = a_delivered_attempt()
     attempt.run = attempt.run._replace(**run)
-    attempt.handler = SimpleNamespace(**vars(attempt.handler) | {"limit": limit, "retry": Retry()})
+    attempt.handler = SimpleNamespace(**vars(attempt.handler) | {"limit": limit, "retry": Retry(), "default_key": None})
     return attempt
 
 

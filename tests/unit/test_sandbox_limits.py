@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 from rota import App, Breaker, Context, Each, Limit, NoRetry, RetryAfter, after, every
 from rota.sched.base.errors import UsageError
-from rota.sched.model.limits import PauseLimit
+from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.testing import Sandbox
 
@@ -170,3 +170,26 @@ def test_declared_schedules_run_only_after_apply(rota_sandbox):
     assert rota_sandbox.advance("2d") == []
     rota_sandbox.client.apply(app)
     assert len(rota_sandbox.advance("49h")) == 2
+
+
+@pytest.mark.parametrize(("handler", "change"), [(transfer, {"name": "bank"}), (load, {"name": "imports", "key": "a"})])
+@pytest.mark.parametrize(("rate", "starts"), [("1/s", [2, 0]), ("1/d", [0, 0])])
+def test_a_new_rate_counts_from_the_latest_start(handler, change, rate, starts):
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit_many([handler.call("a" if handler is load else 1)] * 3)
+        assert len(sandbox.run_due()) == 1
+        sandbox.client.run(sandbox.client.store.limits(SetLimit(**change, rate=rate)))
+        assert [len(sandbox.advance(time)) for time in ("3s", "23h")] == starts
+
+
+def test_a_key_that_is_left_at_its_default_is_that_value():
+    shop = App("shop")
+
+    @shop.handler(limit=Limit("api", key="region", each=Each(rate="1/h")))
+    def call(region: str = "eu", *, busy: bool = False) -> None:
+        if busy:
+            raise RetryAfter("1d", limit="key")
+
+    with Sandbox(shop) as sandbox:
+        sandbox.client.submit_many([call.call(busy=True), call.call("eu"), call.call("us")])
+        assert sorted(run.outcome for run in sandbox.advance("23h")) == ["snooze", "succeeded"]

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.base.errors import NotFound, Refused, RotaError
+from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError
 from rota.sched.base.ids import RunKey, check_name, short
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
@@ -184,6 +184,10 @@ def note_declared(store: Changing, job_id: str, row: StoredJob, *, cancelled: bo
 def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
     """Changes a job that has no row, if limits hold its runs. `find_job` has checked the sender's rights."""
     taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
+    if taken and isinstance(change, Update) and change.version is not None:
+        raise Conflict(
+            f"job {job_id} is held, so it has no version to compare with {change.version}: leave the version out"
+        )
     row = yield from store.lock_job(job_id, change.sender)  # another change may have taken the run back
     if row is not None:
         result = yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change)
@@ -192,7 +196,9 @@ def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[
         return result
     if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):
         return state
-    raise NotFound(f"job {job_id} has no future to change: it ran once, ended, or never was; see `rota show`")
+    raise NotFound(
+        f"job {job_id} has no future to change: its run is published, has begun or has ended; see `rota show`"
+    )
 
 
 def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult | None]:

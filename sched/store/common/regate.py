@@ -11,6 +11,7 @@ import json
 from abc import abstractmethod
 from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
 
+from rota.sched.model.gauge import with_new_rates
 from rota.sched.store.common.find_limits import NamedLimits
 
 if TYPE_CHECKING:
@@ -81,7 +82,7 @@ class Regating(ChangingLimits, NamedLimits, Protocol):
 
 def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Steps[None]:
     """Stores limits, and applies their new rules and gates to the runs that wait."""
-    yield from store.write_limits(new)
+    yield from store.write_limits({name: with_new_rates(old.get(name), limit) for name, limit in new.items()})
     regated = any(_reach(old.get(name)) != _reach(limit) for name, limit in new.items())
     changed = [name for name, limit in sorted(new.items()) if name in old and _rules(old[name]) != _rules(limit)]
     for name in changed:
@@ -95,7 +96,9 @@ def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Map
 
 def _reach(limit: StoredLimit | None) -> object:
     """All of a limit that the gates of runs depend on."""
-    return None if limit is None or limit.useless else (list(limit.handlers), limit.key, limit.code.get("except") or {})
+    if limit is None or limit.useless:
+        return None
+    return list(limit.handlers), limit.key, limit.code.get("except") or {}, limit.code.get("keyed")
 
 
 def _rules(limit: StoredLimit) -> object:

@@ -243,3 +243,23 @@ def test_a_paused_job_stays_paused_when_its_limit_goes(house: House) -> None:
     assert fleet.begin(new) == []
     house.change(paused, Resume("me"))
     assert [run.key.job_id for run in fleet.begin(new)] == [paused]
+
+
+def test_each_handler_of_a_limit_has_its_own_name_and_default_for_the_key(house: House) -> None:
+    limit = {"name": "bank", "each": {"running": 1}}
+    rows = [
+        HandlerRow("send", "app", "mail", {}, {"limit": {**limit, "key": "n", "default": "7"}}),
+        HandlerRow("refund", "app", "mail", {}, {"limit": {**limit, "key": "customer"}}),
+    ]
+    house.run(house.store.announce(rows, ["mail"]))
+    calls = [
+        ("send", "{}"),
+        ("send", '{"n":7}'),
+        ("refund", '{"customer":7}'),
+        ("refund", '{"customer":8}'),
+        ("send", '{"n":null}'),
+    ]
+    jobs = [house.job(handler=handler, args=args) for handler, args in calls]
+    house.submit(*jobs)
+    assert len(house.claim(house.join())) == 3
+    assert [house.shown(job.id).runs[0]["limits"][1][1] for job in jobs] == ["7", "7", "7", "8", ""]

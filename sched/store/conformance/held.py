@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from rota.sched.base.errors import NotFound, Refused
+from rota.sched.base.errors import Conflict, NotFound, Refused
 from rota.sched.model.edits import Pause, Resume, Trigger, Update
 from rota.sched.model.limits import Limit
 from rota.sched.store.conformance.limits import _ERROR, _Gate
@@ -59,6 +59,13 @@ def test_a_held_run_starts_with_the_arguments_of_its_latest_update(house: House,
     gate.end(first)
     assert gate.keys(1) == ["9"]
     assert house.outcomes(job) == ["succeeded"]
+
+
+def test_an_update_for_a_version_is_refused_because_a_held_job_has_none(house: House) -> None:
+    _, _, job = _behind_one(house)
+    with pytest.raises(Conflict, match="no version to compare with 1: leave the version out"):
+        house.change(job, Update(_ME, args={"n": 8}, version=1))
+    assert house.shown(job).state == "held"
 
 
 def test_an_update_gives_a_held_job_another_key_and_queue(house: House) -> None:

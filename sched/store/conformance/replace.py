@@ -55,6 +55,7 @@ def test_a_key_is_known_for_as_long_as_its_job_lives(house: House, on_conflict: 
     for _ in range(3):
         house.bed.pass_time(9 * _DAY)
         house.keep_house()
+    assert house.shown("k").id == first.id
     house.submit(second)
     assert [row["id"] for row in house.find("job")] == [first.id if on_conflict == "keep" else second.id]
 

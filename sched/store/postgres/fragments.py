@@ -125,7 +125,11 @@ def stored_key(text: str) -> str:
 
 def key_of(run: str) -> str:
     """SQL for the key that a run or job has in limit `l`."""
-    return stored_key(f"coalesce(case l.key when 'tenant' then {run}.tenant else {run}.args ->> l.key end, '')")
+    own = f"l.code -> 'keyed' -> {run}.handler"
+    text = f"""case when k.name = 'tenant' then {run}.tenant when {run}.args ? k.name then {run}.args ->> k.name
+      else {own} ->> 'default' end"""
+    return f"""(select {stored_key("k.text")} from (
+      select coalesce({text}, '') as text from (select coalesce({own} ->> 'key', l.key) as name) k offset 0) k)"""
 
 
 def gates(run: str, job_id: str, alone: str) -> str:

@@ -24,9 +24,12 @@ class FindJob(Base):
     def jobs_with_key(self, key: str) -> Steps[list[str]]:
         now = yield from self.now()
         ids = [t.key_id(key), t.key_id(key, FORMER)]
-        found = dict(
-            (yield Query(sa.select(t.key.c.id, t.key.c.job_id).where(t.key.c.id.in_(ids), t.key.c.until > now)))
+        k, r = t.key.c, t.run.c
+        lives = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(
+            r.job_id == k.job_id, r.ended_at.is_(None)
         )
+        counts = (k.until > now) | ((k.id == ids[0]) & lives)
+        found = dict((yield Query(sa.select(k.id, k.job_id).where(k.id.in_(ids), counts))))
         return [found[each] for each in ids if each in found][:1]
 
     @staticmethod

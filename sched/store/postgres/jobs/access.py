@@ -48,7 +48,9 @@ def _ends(table: str, column: str) -> str:
 
 
 WITH_KEY = f"""
-select job_id::text from rota.key where scope in ('', '{FORMER}') and key = %s and until > clock_timestamp() order by scope limit 1
+select job_id::text from rota.key k where scope in ('', '{FORMER}') and key = %s and (until > clock_timestamp() or scope = '' and (
+  (select true from rota.job j where j.id = k.job_id) or (select true from rota.run r where r.job_id = k.job_id limit 1)))
+order by scope limit 1
 """
 FIND = f"select distinct id::text from ({' union all '.join(_ends(*place) for place in PLACES)}) x order by 1 limit 5"
 
