@@ -69,7 +69,7 @@ class RetryAfter(Exception):  # noqa: N818
     Args:
         seconds: the delay, in seconds, as a timedelta, or as text such as "5m".
         limit: True also pauses the handler's `Limit` for this time, so that no other run bothers the service. "key" pauses only the
-            runs that have the same key as this one. In both cases, the attempt does not count.
+            runs that have the same key as this one. In both cases, the attempt does not count, up to 20 times for each run.
     """
 
     def __init__(self, seconds: float | str | timedelta, *, limit: bool | Literal["key"] = False) -> None:

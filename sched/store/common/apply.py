@@ -25,7 +25,7 @@ from rota.sched.model.declared_schedules import (
 from rota.sched.model.edits import Cancel, Pause, Update
 from rota.sched.model.held import pause_of
 from rota.sched.model.policy import NUMBERS, OWN
-from rota.sched.store.common.changes import Changing, note_declared
+from rota.sched.store.common.changes import Changing, StoredJob, note_declared
 from rota.sched.store.protocol import Store
 from rota.sched.store.views import Filter
 from rota.sched.timing.edit import Exhausted
@@ -70,6 +70,7 @@ class _Apply:
     known: the stored memories, by name and app.
     learned: the memories of this app that have changed.
     new: the jobs to store.
+    before: the jobs that new ones with the same times have replaced, by name. The new ones continue with their next ticks.
     """
 
     store: Applying
@@ -79,6 +80,7 @@ class _Apply:
     known: dict[str, dict[str, Memory]] = field(default_factory=dict)
     learned: dict[str, Memory] = field(default_factory=dict)
     new: list[tuple[NewJob, Memory]] = field(default_factory=list)
+    before: dict[str, StoredJob] = field(default_factory=dict)
 
     @property
     def reason(self) -> str:
@@ -131,6 +133,8 @@ class _Apply:
         # Runs go on, unless their handler has left the code, or a pause would keep them for ever.
         if not (same and row.paused_by is None and (yield from self.store.end_schedule(job_id, cancel.why))):
             yield from self.store.change(job_id, cancel).steps()
+        if stored_schedule(row.schedule) == schedule:
+            self.before[step.name] = row
         goes_on = self._add(job, memory.cancelled(row.paused_by, row.paused_reason))
         return step if goes_on else step._replace(what="ended")
 
@@ -141,17 +145,22 @@ class _Apply:
         return Update(self.by, self.reason, when=job.when, args=json.loads(job.args), parts=parts, checked=True)
 
     def _count_on(self, job: NewJob, job_id: str, memory: Memory) -> Steps[None]:
-        """Takes the runs that a stored job does not know of from those that it has left."""
+        """Takes the runs that a stored job does not know of from those that it has left, and gives it the place of the job before it."""
         row, schedule = (yield from self.store.lock_job(job_id, None)), _schedule(job)
         assert row is not None
-        left = row.runs_left
-        if schedule.max_runs is not None and left is not None and left > schedule.max_runs - memory.runs:
-            left = schedule.max_runs - memory.runs
+        left, before = row.runs_left, self.before.get(str(job.name))
+        if schedule.max_runs is not None and left is not None:
+            left = min(left, schedule.max_runs - memory.runs)
+        if before is not None:  # claims may have passed its due time
+            due = max(before.next_run_at, self.now)
+            row = row._replace(scheduled_for=before.scheduled_for, next_run_at=due, zone_data=before.zone_data)
+        if before is not None or left != row.runs_left:
             kept = ("queue", "schedule", "policy", "version", "scheduled_for", "next_run_at", "zone_data")
             columns: dict[str, Any] = {name: getattr(row, name) for name in kept}
             yield from self.store.redefine(
                 job_id, {**columns, "args": job.args, "request": job.request, "runs_left": left}
             )
+            yield from self.store.wake(job_id, at_once=True)
         self.learned[str(job.name)] = memory._replace(request=job.request).of_job(
             job_id, schedule, row.scheduled_for, left
         )
@@ -204,7 +213,7 @@ class _Apply:
         for (job, memory), answer in zip(self.new, answers, strict=True):
             if isinstance(answer, Refused):
                 raise answer
-            if memory.runs:
+            if memory.runs or job.name in self.before:
                 yield from self._count_on(job, answer.id, memory)
             if pause := memory.pause or (yield from _pause_of_runs(self.store, memory.job)):
                 yield from self.store.change(answer.id, Pause(*pause)).steps()

@@ -89,6 +89,17 @@ def test_the_code_wins_but_runs_that_were_made_count(house: House, how: str) -> 
     assert _apply(house, job) == []
 
 
+@pytest.mark.parametrize("change", [{"handler": "other"}, {"tenant": "acme"}])
+def test_the_new_job_of_a_schedule_keeps_its_rhythm_and_its_due_ticks(house: House, change: dict[str, Any]) -> None:
+    when = every("1h", misfire="run_all", overlap="allow")
+    _apply(house, _declared(when))
+    house.bed.pass_time(3.5 * 3600)
+    tick = house.future("bonus")["scheduled_for"]
+    assert _apply(house, _declared(when, **change)) == ["changed"]
+    ticks = sorted(each.scheduled_for for each in house.claim(house.join()))
+    assert (ticks[0], len(ticks)) == (tick, 3)
+
+
 @pytest.mark.parametrize("cancelled", [False, True])
 def test_an_apply_counts_the_runs_of_a_schedule_that_it_does_not_remember(house: House, cancelled: bool) -> None:
     job = _declared(every("1h", max_runs=2))
