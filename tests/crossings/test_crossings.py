@@ -7,7 +7,7 @@ import pytest
 from tests.crossings.machine import cross
 from tests.crossings.model import Finding
 
-SQLITE = (6, 118, 319, 370)
+SQLITE = (6, 118, 319, 370, 884, 12260, 13864)
 POSTGRES = (5, 6, 118)
 
 
