@@ -101,6 +101,8 @@ def _limit(run: Row, cause: Row) -> Reason:
     if limit == "overlap":
         text = f"{run_text(run)} waits until another run of this job has ended."
         return Reason("overlap", text, f"rota show {short(run['job_id'])}")
+    if limit == "replaced" and cause.get("ended"):
+        return Reason("due", f"{run_text(run)} waits for its turn. The job that it replaces has ended.", "rota status")
     if limit == "replaced":
         before = (run["policy"] or {}).get("after")
         text = f"{run_text(run)} waits for the job that it replaces, which finishes its attempt first."

@@ -197,14 +197,20 @@ class Sandbox:
         if to - self._kept_at >= _UPKEEP:
             self._keep_up()
         self.now = max(self.now, to)
+        if self._store.bookmarks.any_held:  # a run that has expired must not take the turn of another
+            self._sweep()
         self.run_due()
 
     def _keep_up(self) -> None:
         """Does what members do now and then."""
-        self._worker.beat()
+        self._sweep()
         self._worker.announce()
         self._duties.keep_house()
         self._kept_at = self.now
+
+    def _sweep(self) -> None:
+        self._worker.beat()
+        self._duties.sweep()
 
     def _tick(self, _: datetime) -> datetime:
         """The store's clock. It moves a little with each look, so that events keep their order."""

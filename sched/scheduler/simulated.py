@@ -73,7 +73,7 @@ class SimulatedScheduler:
         self._run(self._store.leave(self.member))
 
     def sweep(self) -> None:
-        """Recovers the runs of workers that are gone."""
+        """Recovers the runs of workers that are gone, and ends those that have expired."""
         self.beat()
         self._run(self._store.sweep(DEFAULTS.lease, (), 0.0))
 

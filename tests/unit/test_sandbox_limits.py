@@ -123,6 +123,21 @@ def test_advance_ends_although_runs_stay_held_for_ever(rota_sandbox, claims):
     assert len(claims) < 10
 
 
+def test_a_held_run_expires_and_leaves_its_turn_to_the_next(rota_sandbox):
+    client = rota_sandbox.client
+    _, late, _ = (client.submit(transfer.call(n), expires=each) for n, each in enumerate((None, "30m", None)))
+    assert minutes(rota_sandbox.advance("1d")) == [0, 60]
+    assert client.get(late.id).state == "expired"
+
+
+def test_a_schedule_that_waits_for_its_held_run_is_not_stalled(rota_sandbox):
+    client = rota_sandbox.client
+    client.run(client.store.limits(PauseLimit("bank", None, "test")))
+    client.submit(transfer.call(1), every("1h", overlap="wait"))
+    rota_sandbox.advance("4h")
+    assert "stalled" not in client.status().degraded
+
+
 def test_a_limit_outlives_a_killed_worker(rota_sandbox):
     rota_sandbox.client.submit(transfer.call(1))
     rota_sandbox.kill_worker()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, cast
 
 from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
 from rota.sched.model.circuit import key_row
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.admission import Slot
     from rota.sched.model.limits import StoredLimit
+    from rota.sched.store.common.on_conflict import Keys
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
@@ -96,12 +97,14 @@ def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
             known, now = (yield from limits_of(store, [limits])), (yield from store.clock())
             found = held_by(known, (yield from store.occupied()), HeldGroup(limits, 1, due_at), now)
             run["waits"] = {**found, "ahead": (yield from store.ahead(limits, due_at, COUNTED))}
-            _name_replaced(run)
+            yield from _name_replaced(store, run)
 
 
-def _name_replaced(run: Row) -> None:
+def _name_replaced(store: Admitting, run: Row) -> Steps[None]:
     """Corrects the cause `overlap` of a run whose last gate is that of another job, which it replaces."""
     other = str(run["limits"][-1][0]).removeprefix(JOB)
     for cause in (run["waits"], *run["waits"].get("all", ())):
         if cause["limit"] == "overlap" and other != run["job_id"]:
-            cause.update(limit="replaced", why=f"job {other}, which it replaces, has to end its attempt")
+            ended = not (yield from cast("Keys", store).has_future(other))
+            why = "has ended" if ended else "has to end its attempt"
+            cause.update(limit="replaced", why=f"job {other}, which it replaces, {why}", ended=ended)

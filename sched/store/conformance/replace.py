@@ -80,6 +80,15 @@ def test_a_replaced_job_ends_its_attempt_and_gets_no_other(house: House, kind: E
     assert key.jobs_that_begin() == [new.id]
 
 
+def test_a_held_replacement_says_whether_the_replaced_job_has_ended(house: House) -> None:
+    key = _Key(house)
+    new = key.replace()
+    assert key.jobs_that_begin() == []
+    assert not house.shown(new.id).runs[0]["waits"]["ended"]
+    key.end("succeeded")
+    assert house.shown(new.id).runs[0]["waits"]["ended"]
+
+
 def test_a_replaced_job_that_loses_its_worker_does_not_begin_again(house: House) -> None:
     key = _Key(house)
     new = key.replace()

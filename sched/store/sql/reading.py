@@ -199,7 +199,9 @@ class Reading(Base):
         counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
         jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
         oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
-        due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.group_by(j.queue)))}
+        due_s = {
+            queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))
+        }
         buried = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
         dead = {queue: (count, latest) for queue, count, latest in (yield Query(buried))}
         rows = yield Query(sa.select(t.queue).order_by(t.queue.c.name))
