@@ -205,7 +205,7 @@ class Sandbox:
         """Does what members do now and then."""
         self._sweep()
         self._worker.announce()
-        self._duties.keep_house()
+        self._duties.keep_house(keep=1e11)  # tests look at their jobs after any time
         self._kept_at = self.now
 
     def _sweep(self) -> None:

@@ -77,10 +77,10 @@ class SimulatedScheduler:
         self.beat()
         self._run(self._store.sweep(DEFAULTS.lease, (), 0.0))
 
-    def keep_house(self) -> None:
-        """Finds overdue schedules, and drops old history and expired keys."""
+    def keep_house(self, keep: float = DEFAULTS.history_keep) -> None:
+        """Finds overdue schedules, and drops expired keys and the history that is older than `keep` seconds."""
         self.beat()
-        _finish(self._store.keep_house(self._link, DEFAULTS.history_keep, _drop_no_queue))
+        _finish(self._store.keep_house(self._link, keep, _drop_no_queue))
 
 
 async def _drop_no_queue(_: Sequence[str]) -> Sequence[str]:

@@ -21,7 +21,7 @@ DUTIES = "sched/store/postgres/upkeep/sweep.py"
 MEMBERS = "sched/store/postgres/upkeep/members.py"
 DEAD = "sched/store/postgres/jobs/redrive.py"
 FIRING = "sched/store/postgres/jobs/fire_schedules.py"
-CROSSINGS = "tests/crossings/test_crossings.py"
+CROSSINGS = "tests/crossings/test_crossings.py::test_sqlite_keeps_its_promises"
 TURNS = "sched/store/postgres/jobs/admission.py"
 LIMITS = "sched/store/postgres/jobs/limits.py"
 CHANGING = "sched/store/postgres/jobs/changes.py"
@@ -847,6 +847,54 @@ MUTATIONS = (
         (Edit(EVENTS, " if sent is not Publish.UNKNOWN", ""),),
         (UNIT_EVENTS + "test_an_event_stays_in_the_store_until_the_broker_has_confirmed_it",),
     ),
+    Mutation(
+        "apply-undoes-pause",
+        0,
+        (
+            Edit(
+                "sched/store/common/apply.py",
+                "memory.cancelled(row.paused_by, row.paused_reason))",
+                "memory.cancelled(None, None))",
+            ),
+        ),
+        (CONFORMANCE + "test_an_apply_never_undoes_a_pause",),
+    ),
+    Mutation(
+        "held-runs-keep-old-limits",
+        0,
+        (Edit("sched/store/common/regate.py", "if regated and isinstance(store, Regating):", "if False:"),),
+        (CONFORMANCE + "test_old_and_new_runs_fare_alike_in_the_rename_of_a_paused_limit",),
+    ),
+    Mutation(
+        "long-keys-are-one-key",
+        0,
+        (
+            Edit(
+                "sched/model/gates.py",
+                'return f"{_plain(text[:KEY_LIMIT])}~{digest[:DIGEST]}"',
+                "return text[:KEY_LIMIT]",
+            ),
+        ),
+        (CONFORMANCE + "test_keys_that_begin_alike_are_different_keys",),
+    ),
+    Mutation(
+        "breaker-stays-half-open",
+        0,
+        (Edit("sched/model/circuit.py", " or self._quiet_until(min(since, self._time))", ""),),
+        (CONFORMANCE + "test_a_breaker_closes_after_a_quiet_time",),
+    ),
+    Mutation(
+        "a-replaced-job-begins-again",
+        0,
+        (Edit(WORKING, "or not ({IS_REPLACED}))", "or true)"),),
+        (CONFORMANCE + "test_a_redrive_does_not_bring_a_replaced_job_back",),
+    ),
+    Mutation(
+        "a-lost-run-keeps-its-message-under-a-limit",
+        0,
+        (Edit(LIMITS, "(r.ready_at is null or r.dispatch <> 0)", "r.ready_at is null"),),
+        (CONFORMANCE + "test_the_message_of_a_lost_worker_does_not_begin_a_run_past_its_limit",),
+    ),
     # Faults where features meet. The state machine has to find each of them with its fixed seeds.
     Mutation(
         "crossing-apply-restarts-ended-schedule",
@@ -858,7 +906,7 @@ MUTATIONS = (
                 "memory = (yield from self._after_end(job))._replace(runs=0)",
             ),
         ),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[6]",),
     ),
     Mutation(
         "crossing-apply-fails-after-end",
@@ -870,25 +918,13 @@ MUTATIONS = (
                 "now)",
             ),
         ),
-        (CROSSINGS,),
-    ),
-    Mutation(
-        "crossing-apply-undoes-pause",
-        0,
-        (
-            Edit(
-                "sched/store/common/apply.py",
-                "memory.cancelled(row.paused_by, row.paused_reason))",
-                "memory.cancelled(None, None))",
-            ),
-        ),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[6]",),
     ),
     Mutation(
         "crossing-old-worker-removes-limit",
         0,
         (Edit("sched/model/declarations.py", "[*others, new]", "[new]"),),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[12260]",),
     ),
     Mutation(
         "crossing-limit-reaches-other-app",
@@ -900,19 +936,13 @@ MUTATIONS = (
                 "for each, some in foreign.items() if False}",
             ),
         ),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[6]",),
     ),
     Mutation(
         "crossing-old-worker-kills-new-job",
         0,
         (Edit("workers/judge_attempt.py", "return _left_to_others(attempt, error)", "pass"),),
-        (CROSSINGS,),
-    ),
-    Mutation(
-        "crossing-held-runs-keep-old-limits",
-        0,
-        (Edit("sched/store/common/regate.py", "if regated and isinstance(store, Regating):", "if False:"),),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[118]",),
     ),
     Mutation(
         "crossing-held-job-cannot-be-changed",
@@ -924,13 +954,13 @@ MUTATIONS = (
                 "if True or not held.is_untouched",
             ),
         ),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[319]",),
     ),
     Mutation(
         "crossing-replaced-job-is-retried",
         0,
         (Edit("sched/store/common/on_conflict.py", "yield from store.mark(REPLACED, former, former, job.id)", "pass"),),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[13864]",),
     ),
     Mutation(
         "crossing-replacement-does-not-wait",
@@ -942,7 +972,7 @@ MUTATIONS = (
                 "return job",
             ),
         ),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[884]",),
     ),
     Mutation(
         "crossing-key-forgets-living-job",
@@ -954,13 +984,13 @@ MUTATIONS = (
                 "there = set()",
             ),
         ),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[6]",),
     ),
     Mutation(
         "crossing-explain-forgets-skipped-ticks",
         0,
         (Edit("sched/client/show.py", "if row := (yield from _skipped(store, whole, tick)):", "if row := None:"),),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[118]",),
     ),
     Mutation(
         "crossing-explain-blames-only-the-limit",
@@ -972,24 +1002,6 @@ MUTATIONS = (
                 "*_held(run)]",
             ),
         ),
-        (CROSSINGS,),
-    ),
-    Mutation(
-        "crossing-long-keys-are-one-key",
-        0,
-        (
-            Edit(
-                "sched/model/gates.py",
-                'return f"{_plain(text[:KEY_LIMIT])}~{digest[:DIGEST]}"',
-                "return text[:KEY_LIMIT]",
-            ),
-        ),
-        (CROSSINGS,),
-    ),
-    Mutation(
-        "crossing-breaker-stays-half-open",
-        0,
-        (Edit("sched/model/circuit.py", " or self._quiet_until(min(since, self._time))", ""),),
-        (CROSSINGS,),
+        (f"{CROSSINGS}[118]",),
     ),
 )

@@ -1,4 +1,4 @@
-"""A sandbox applies limits, rates, breakers and `expect`, and forgets what a store forgets."""
+"""A sandbox applies limits, rates, breakers and `expect`."""
 
 from __future__ import annotations
 
@@ -170,14 +170,14 @@ def test_a_schedule_without_a_success_becomes_overdue(rota_sandbox):
     assert [client.explain(name)[0].code == "overdue" for name in ("broken", "fine")] == [True, False]
 
 
-def test_keys_and_history_expire(rota_sandbox):
+def test_keys_expire_but_history_stays(rota_sandbox):
     client = rota_sandbox.client
     first = client.submit(report.call(), after("1h"), key="once")
     rota_sandbox.advance("6d")
     assert client.submit(report.call(), after("1h"), key="once").id == first.id
     assert client.explain(first.id)[0].code == "succeeded"
-    rota_sandbox.advance("10d")
-    assert client.explain(first.id)[0].code == "unknown"
+    rota_sandbox.advance("100d")
+    assert client.explain(first.id)[0].code == "succeeded"
     assert client.submit(report.call(), after("1h"), key="once").id != first.id
 
 
