@@ -76,7 +76,8 @@ def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[Pau
         return None
     paused = [run for run in runs if held.is_paused(run)]
     if not isinstance(change, Pause):
-        yield from store.write_held(job_id, [held.resumed(run) for run in paused])
+        # They pass their limits again, because a change of limits leaves paused runs out.
+        yield from store.write_held(job_id, [held.resumed(run)._replace(again=True) for run in paused])
         return PauseResult(job_id, paused=False, changed=bool(paused))
     now = rfc3339((yield from store.clock()))
     first = next(

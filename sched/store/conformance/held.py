@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from rota.sched.base.errors import Conflict, NotFound, Refused
 from rota.sched.model.edits import Pause, Resume, Trigger, Update
-from rota.sched.model.limits import Limit
+from rota.sched.model.limits import Limit, PauseLimit
 from rota.sched.store.conformance.limits import _ERROR, _Gate
 from rota.sched.timing.schedule import after, every
 
@@ -153,3 +153,16 @@ def test_a_changed_replacement_still_waits_for_the_job_that_it_replaces(house: H
     assert gate.claim() == []
     gate.end(old)
     assert gate.keys(1) == ["3"]
+
+
+def test_a_resumed_retry_gets_the_limits_that_have_changed_during_its_pause(house: House) -> None:
+    gate = _Gate(house, Limit("bank", running=1))
+    gate.submit(1)
+    (run,) = gate.begin()
+    gate.change(PauseLimit("bank", None, _ME))
+    gate.end(run, kind="retry", redispatch=True)
+    assert gate.claim() == []
+    house.change(run.key.job_id, Pause(_ME))
+    gate.announce(Limit("bank-eu", running=1))
+    house.change(run.key.job_id, Resume(_ME))
+    assert [each.key for each in gate.begin()] == [run.key]
