@@ -182,9 +182,7 @@ def only_alone(limits: str) -> bool:
 
 
 def outside(limits: Iterable[StoredLimit], run: Any, name: str | None) -> bool:
-    """Whether a published run has to pass its limits again, because limit `name` has changed, or another is new or has a new key."""
-    return any(
-        each.covers(run.queue, run.handler, run.tenant)
-        and (each.name == name or _json(_gate(each, run)) not in (run.limits or ""))
-        for each in limits
-    )
+    """Whether a published run has to pass its limits again, because limit `name` has changed, or the run has other gates by now."""
+    mine = {tuple(_gate(each, run)) for each in limits if each.covers(run.queue, run.handler, run.tenant)}
+    passed = {tuple(gate) for gate in json.loads(run.limits or "[]")[1:] if not gate[0].startswith(JOB)}
+    return mine != passed or any(gate[0] == name for gate in mine)

@@ -602,7 +602,7 @@ MUTATIONS = (
     Mutation(
         "published-runs-ignore-a-new-limit",
         0,
-        (Edit(LIMITS, "r.dispatch <> 0) and exists (", "true) and false and exists ("),),
+        (Edit(LIMITS, "r.dispatch <> 0) and (exists (", "true) and false and (exists ("),),
         (CONFORMANCE + "test_a_new_limit_applies_to_runs_that_are_already_published",),
     ),
     Mutation(

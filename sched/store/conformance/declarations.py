@@ -263,3 +263,19 @@ def test_each_handler_of_a_limit_has_its_own_name_and_default_for_the_key(house:
     house.submit(*jobs)
     assert len(house.claim(house.join())) == 3
     assert [house.shown(job.id).runs[0]["limits"][1][1] for job in jobs] == ["7", "7", "7", "8", ""]
+
+
+@pytest.mark.parametrize("running", [True, False])
+def test_a_run_gives_up_its_slot_when_its_handler_leaves_the_limit(house: House, *, running: bool) -> None:
+    limit = {"limit": {"name": "bank", "running": 1}}
+    send, refund = (HandlerRow(name, "app", "mail", {}, limit) for name in ("send", "refund"))
+    house.run(house.store.announce([send, refund], ["mail"]))
+    scheduler = house.join()
+    house.submit()
+    (first,) = house.claim(scheduler)
+    if running:
+        house.begin(house.join("worker"), first)
+    house.submit(house.job(handler="refund"))
+    assert house.claim(scheduler) == []
+    house.run(house.store.announce([HandlerRow("send", "app", "mail", {}), refund], ["mail"]))
+    assert "refund" in [each.handler for each in house.claim(scheduler)]

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.held import PAUSED_PREFIX
-from rota.sched.model.limits import StoredLimit
+from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.store.common.regate import Progress
 from rota.sched.store.postgres.fragments import (
     ALIVE,
@@ -42,9 +42,12 @@ CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live'
 WITHDRAW = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, policy, state = 'running' as runs from rota.run r
-  where r.{ALIVE} and (r.ready_at is null or r.dispatch <> 0) and exists (
+  where r.{ALIVE} and (r.ready_at is null or r.dispatch <> 0) and (exists (
     select from rota.limits l where {covers("r")}
       and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
+    or r.limits is not null and exists (
+      select from jsonb_array_elements(r.limits::jsonb - 0) g where not starts_with(g ->> 0, '{JOB}')
+        and not exists (select from rota.limits l where l.name = g ->> 0 and {covers("r")})))
   order by 1, 2 for update skip locked
 )
 update rota.run r set ready_at = case when not x.runs then greatest(clock_timestamp(), r.retry_at) end,
