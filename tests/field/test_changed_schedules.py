@@ -72,12 +72,12 @@ def test_chg_03_a_schedule_goes_on_although_its_scheduler_dies_after_each_tick(h
 
     Without `moved` of ADVANCE (sched/store/postgres/jobs/fire_schedules.py), it fails like the test above.
     """
-    job = house.job(when=Schedule(every=60, misfire="run_all"))
+    job = house.job(when=Schedule(every=3600, misfire="run_all"))  # longer than the test takes
     house.submit(job)
     worker, scheduler = house.join("worker"), house.join()
     ticks = []
     for _ in range(100):
-        house.bed.pass_time(60.1)  # the testbed also moves ticks
+        house.bed.pass_time(3600.1)  # the testbed also moves ticks
         (dispatch,) = house.claim(scheduler)
         ticks.append(dispatch.scheduled_for)
         (begun,) = house.begin(worker, dispatch)

@@ -220,7 +220,7 @@ COMMANDS = dict(leaves(typer.main.get_command(commands)))
 MAY_BE_EMPTY = {
     "--reason": {"cancel", "pause", "resume", "trigger", "update", "discard", "limits pause"},
     "--tenant": {"access allow", "access revoke"},
-    "--key": {"limits set", "limits unset"},
+    "--key": {"limits set", "limits unset", "limits pause", "limits resume"},
 }
 
 

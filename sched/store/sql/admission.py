@@ -37,7 +37,7 @@ _ROWS = 200
 """`held_between` reads this many index entries at a time, and then jumps to the next group."""
 _BETWEEN = sa.select(_r.limits).where(_r.state == "held", _r.limits > sa.bindparam("low"))
 _BETWEEN = _BETWEEN.where(_r.limits < sa.bindparam("high")).order_by(_r.limits).limit(_ROWS)
-_PROBES = _HELD.order_by(None).order_by(_r.begun_at, _r.due_at)  # null comes first
+_PROBES = _HELD.order_by(None).order_by(sa.func.coalesce(_r.begun_at, ""), _r.due_at)
 
 
 class Admission(Base):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
+from rota.sched.model.declared_schedules import FOR_EVER, NO_JOB
 from rota.sched.model.held import PAUSED_PREFIX
 from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.store.common.regate import Progress
@@ -55,9 +57,14 @@ update rota.run r set ready_at = case when not x.runs then greatest(clock_timest
 from x where {SAME_RUN}
 """
 
-# The row `turns` has the progress of the pass over the held runs (sched/store/common/regate.py). REQUEST_REGATING needs no lock.
-REGATING = "select told from rota.duty where name = 'turns' and told is not null"
-REQUEST_REGATING = """update rota.duty set told = coalesce(told, '{}') || '{"again": true}' where name = 'turns'"""
+# A key has the progress of the pass over the held runs (sched/store/common/regate.py). No sender has its scope. REQUEST_REGATING
+# needs no lock.
+_PROGRESS = "scope = 'pass over held runs' and key = ''"
+_NOTE = f"""insert into rota.key as k (scope, key, job_id, until, request) values ('pass over held runs', '', '{NO_JOB}', '{FOR_EVER}',"""
+REGATING = f"select request::jsonb from rota.key where {_PROGRESS}"
+NOTE_REGATING = f"{_NOTE} %s) on conflict (scope, key) do update set request = excluded.request"
+REQUEST_REGATING = f"""{_NOTE} '{{"again": true}}')
+on conflict (scope, key) do update set request = (k.request::jsonb || excluded.request::jsonb)::text"""
 
 _RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.policy, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
@@ -142,7 +149,10 @@ class Limits:
     def note_regating(progress: Progress | None) -> Steps[None]:
         if not (yield Query(REGATING)):
             yield Query(f"notify {WAKE_CHANNEL}")
-        yield Query("update rota.duty set told = %s where name = 'turns'", [progress and Jsonb(progress._asdict())])
+        if progress is None:
+            yield Query(f"delete from rota.key where {_PROGRESS}")
+        else:
+            yield Query(NOTE_REGATING, [json.dumps(progress._asdict())])
 
     @staticmethod
     def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:
