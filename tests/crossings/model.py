@@ -158,9 +158,17 @@ class Model:
         return [run for job in self.jobs.values() for run in job.runs.values() if run.state in states]
 
     def declared(self, job: Job) -> list[Limit]:
-        """The limits that the live workers declare for a job's handler. Without such a worker, the last one counts."""
+        """The limits that the live workers declare for a job's handler. Without such a worker, the last one counts.
+
+        Until an app has had a worker, its jobs look like those of the other app's handler, submitted to another queue.
+        """
+        known = any(app.name == job.queue for app in (*self.apps, *self.gone))
         live, gone = (
-            [app.handlers[job.handler] for app in apps if app.name == job.queue and job.handler in app.handlers]
+            [
+                app.handlers[job.handler]
+                for app in apps
+                if (app.name == job.queue) == known and job.handler in app.handlers
+            ]
             for apps in (self.apps, self.gone)
         )
         return [handler.limit for handler in live or gone[-1:] if handler.limit]
