@@ -11,6 +11,7 @@ from rota.sched.model.gates import JOB, SWEPT
 from rota.sched.model.groups import gates_in
 from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.regate import without_outdated
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.admission import Slot
     from rota.sched.model.limits import StoredLimit
-    from rota.sched.store.common.on_conflict import Keys
+    from rota.sched.store.common.held import Holding
     from rota.sched.store.transaction import Steps
     from rota.sched.store.views import Row
 
@@ -105,6 +106,7 @@ def _name_replaced(store: Admitting, run: Row) -> Steps[None]:
     other = str(run["limits"][-1][0]).removeprefix(JOB)
     for cause in (run["waits"], *run["waits"].get("all", ())):
         if cause["limit"] == "overlap" and other != run["job_id"]:
-            ended = not (yield from cast("Keys", store).has_future(other))
+            running = Filter(job=other, state="running")  # in any other state, it gets no further attempt
+            ended = not (yield from cast("Holding", store).rows("run", running))
             why = "has ended" if ended else "has to end its attempt"
             cause.update(limit="replaced", why=f"job {other}, which it replaces, {why}", ended=ended)

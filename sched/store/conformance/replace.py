@@ -114,6 +114,15 @@ def test_a_redrive_does_not_bring_a_replaced_job_back(house: House, *, dies_firs
     key.assert_replaced_by(new)
 
 
+def test_a_replacement_is_not_said_to_wait_for_a_job_that_was_only_redriven(house: House) -> None:
+    key = _Key(house)
+    new = key.replace()
+    key.begin()
+    key.end("dead")
+    house.run(house.store.redrive(DeadFilter(keys=[key.attempt.key]), Redrive("me@here")))
+    assert house.shown(new.id).runs[0]["waits"]["ended"]
+
+
 @pytest.mark.parametrize("between", ["stored", "held", "cancelled"])
 def test_each_later_job_of_the_key_waits_for_the_running_one(house: House, between: str) -> None:
     key = _Key(house)
