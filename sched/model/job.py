@@ -14,7 +14,7 @@ KEY_SECONDS = 7 * 86_400
 KEY_RECHECK_SECONDS = 86_400
 """Housekeeping looks at a key this long after it has expired. It deletes the key, unless its job is still there, alive or dead.
 
-Such a key expires anew at that moment. So it counts only for `keep` and `replace`, and is looked at once a day.
+Such a key expires again at that moment. So it counts only for `keep` and `replace`, and is looked at once a day.
 """
 REPLACED = "replaced jobs"
 """The scope of the marks of replaced jobs, among the keys. A mark has the job's id as its key, and its replacement as its request."""
@@ -33,7 +33,7 @@ replace: cancels the job, and stores the new one. A running attempt ends first, 
 
 
 def replacing(by: str) -> tuple[str, str]:
-    """Who cancels a replaced job, and why. `by` is the id of its replacement."""
+    """Returns the name and the reason for the cancel of a replaced job. `by` is the id of its replacement."""
     return f"job {by}", "it has the same key, and replaces this one"
 
 
