@@ -141,14 +141,16 @@ class Gauge:
         return "its turn comes next"
 
 
-def with_new_rates(old: StoredLimit | None, new: StoredLimit) -> StoredLimit:
+def with_new_rates(old: StoredLimit | None, new: StoredLimit, now: datetime) -> StoredLimit:
     """A changed limit whose next starts follow the latest ones at its new rates."""
     if old is None or "next" not in new.state:
         return new
     starts = {}
     for name, at in new.state["next"].items():
         before, rate = (each.rule(name[1:] if name else None).get("rate") for each in (old, new))
-        if before and rate:
+        if before and rate and at <= now.timestamp() + SLACK:  # it may come from `settle`, and not from a start
+            starts[name] = at
+        elif before and rate:
             starts[name] = round(at - 1 / before + 1 / rate, 6)
     return replace(new, state={**new.state, "next": starts})
 

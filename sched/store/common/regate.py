@@ -82,7 +82,8 @@ class Regating(ChangingLimits, NamedLimits, Protocol):
 
 def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Steps[None]:
     """Stores limits, and applies their new rules and gates to the runs that wait."""
-    yield from store.write_limits({name: with_new_rates(old.get(name), limit) for name, limit in new.items()})
+    now = yield from store.clock()
+    yield from store.write_limits({name: with_new_rates(old.get(name), limit, now) for name, limit in new.items()})
     regated = any(_reach(old.get(name)) != _reach(limit) for name, limit in new.items())
     changed = [name for name, limit in sorted(new.items()) if name in old and _rules(old[name]) != _rules(limit)]
     for name in changed:

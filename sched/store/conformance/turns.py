@@ -108,3 +108,14 @@ def test_tenants_with_generous_limits_do_not_wait_for_many_full_ones(house: Hous
     while house.find("job", limit=1):
         house.run(house.store.claim(gate.scheduler, (), 500))
     assert len(house.run(house.store.fire(gate.scheduler, 500)).dispatches) == 90
+
+
+def test_a_lower_rate_does_not_count_from_a_start_that_never_was(house: House) -> None:
+    gate = _Gate(house, Limit("stripe", running=1, rate="100/s"))
+    gate.submit(1, 2)
+    (first,) = gate.begin()
+    house.bed.pass_time(7200)
+    assert gate.claim() == []
+    gate.change(SetLimit("stripe", rate="1/h"))
+    gate.end(first)
+    assert len(gate.begin()) == 1
