@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from datetime import datetime
 
-    from rota.workers.attempt import Attempt
-
     from tests.crossings.model import Job, Rule, Run
     from tests.crossings.world import World
 
@@ -39,16 +37,15 @@ class RunsWaitForACause(Promise):
     def __init__(self, world: World) -> None:
         super().__init__(world)
         self._published: list[tuple[datetime, Job, str]] = []
-        self._began: list[tuple[datetime, Job]] = []
+        self._waited: dict[Job, datetime] = {}
+        """When each job last had a message. Such runs use up the next moment of a rate."""
         self._explained: Counter[object] = Counter()
 
     def published(self, run: Run) -> None:
         self._published.append((self.world.now, run.job, run.job.args["customer"]))
 
-    def began(self, run: Run, attempt: Attempt) -> None:
-        self._began.append((self.world.now, run.job))
-
     def stepped(self) -> None:
+        self._waited |= {message.run.job: self.world.now for message in self.world.messages}
         for run in self.model.runs("pending"):
             if not run.job.recurring:
                 causes = self._causes(run)
@@ -99,7 +96,7 @@ class RunsWaitForACause(Promise):
             return True
         if rule.rate is None:
             return False
-        waiting += sum(covers(rule, job) for at, job in self._began if at > world.now - PACE)  # until a moment ago
+        waiting += sum(covers(rule, job) for job, at in self._waited.items() if at > world.now - PACE)
         since = world.now - PACE - timedelta(seconds=1 / rule.rate)
         recent = (job for at, job, customer in self._published if at > since and rule.customer in {None, customer})
         return bool(waiting) or any(rule.name in self.model.limits(job) for job in recent)
