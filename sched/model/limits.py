@@ -88,7 +88,7 @@ class Limit:
         stripe = Limit("stripe", running=20, rate="100/s", key="customer_id", each=Each(running=2))
 
         @app.handler(queue="billing", limit=stripe)
-        def charge(customer_id: int, cents: int) -> None: ...
+        def refund(customer_id: int, cents: int) -> None: ...
 
     Args:
         name: the name of the limit. Handlers with the same limit share it.

@@ -53,6 +53,9 @@ class Crew(Members):
         self._database = database
         self._reserved: set[int] = set()
         self._free = threading.Condition()
+        self._lineup: list[tuple[str, dict[str, str]]] = []
+        """The kind and the own environment of each member."""
+        self._restarting = threading.Lock()
         self._ending = threading.Event()
         self._watch = threading.Thread(target=self._supervise, daemon=True)
 
@@ -62,8 +65,9 @@ class Crew(Members):
         `clocks` maps a kind to the environment of its first member, which gives that member a clock of its own.
         """
         first = dict(clocks)
-        for kind in START:
-            self.start(kind, first.pop(kind, {}))
+        self._lineup = [(kind, first.pop(kind, {})) for kind in START]
+        for kind, env in self._lineup:
+            self.start(kind, env)
         self._watch.start()
         return self.up()
 
@@ -76,7 +80,7 @@ class Crew(Members):
     def up(self) -> bool:
         """Wait until every process is a live member. A signal before that would end the process without a drain."""
         end = time.monotonic() + UP
-        while not {member.pid for member in self.alive} <= {pid for (pid,) in self._database.rows(LIVE)}:
+        while not self._are_live():
             if time.monotonic() > end:
                 return False
             time.sleep(0.1)
@@ -115,13 +119,24 @@ class Crew(Members):
                 self._free.wait(0.1)
             self.env |= env
             self.start("worker")
-            self.up()
-            before = list(self.alive)
-            self._check_exits(before, self.drain(DRAIN))
-            before.remove(next(member for member in before if member.kind == "worker" and not member.env))
-            for member in before:
-                self.start(member.kind, member.env)
-        return len(before)
+            with self._all_up():
+                self._check_exits(list(self.alive), self.drain(DRAIN))
+                for kind, own in self._lineup:
+                    self.start(kind, own)
+        return len(self._lineup)
+
+    @contextmanager
+    def _all_up(self) -> Iterator[None]:
+        """Wait until every process is a live member, and keep the supervisor from starting another one."""
+        while True:
+            late = not self.up()
+            with self._restarting:
+                if late or self._are_live():
+                    yield
+                    return
+
+    def _are_live(self) -> bool:
+        return {member.pid for member in self.alive} <= {pid for (pid,) in self._database.rows(LIVE)}
 
     def finish(self) -> None:
         """Drain all members for good and check their exit codes."""
@@ -150,13 +165,17 @@ class Crew(Members):
 
     def _supervise(self) -> None:
         while not self._ending.wait(0.3):
-            with self.lock:
-                ended = [member for member in self.alive if member.process.poll() is not None]
-                self.alive = [member for member in self.alive if member not in ended]
-            for member in ended:
-                if member.process.returncode not in self._may_end_with(member):
-                    self.bad_exits.append((member.kind, member.pid, member.process.returncode))
-                self.start(member.kind, member.env)
+            with self._restarting:
+                self._restart_ended()
+
+    def _restart_ended(self) -> None:
+        with self.lock:
+            ended = [member for member in self.alive if member.process.poll() is not None]
+            self.alive = [member for member in self.alive if member not in ended]
+        for member in ended:
+            if member.process.returncode not in self._may_end_with(member):
+                self.bad_exits.append((member.kind, member.pid, member.process.returncode))
+            self.start(member.kind, member.env)
 
 
 def kill_leftovers(log: Path) -> None:

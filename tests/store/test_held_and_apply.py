@@ -76,7 +76,7 @@ def test_a_paused_tick_stays_paused_when_its_limit_goes(house):
 @pytest.mark.parametrize("option", ["--handler=send", "--tenant=acme"])
 def test_filters_pause_and_resume_held_jobs(house, option, fields):
     _, jobs = held_jobs(house, 2, tenant="acme", **fields)
-    for verb, states in (("pause", {"paused"}), ("resume", {"scheduled", "held"})):
+    for verb, states in (("pause", {"paused"}), ("resume", {"scheduled", "waiting"})):
         done = CliRunner().invoke(command, [verb, option, "--store", house.store.url])
         assert (done.exit_code, done.output.count(f": {verb}d")) == (0, 2)
         assert {house.shown(job).state for job in jobs} <= states

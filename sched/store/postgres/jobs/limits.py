@@ -60,11 +60,11 @@ from x where {SAME_RUN}
 # A key has the progress of the pass over the held runs (sched/store/common/regate.py). No sender has its scope. REQUEST_REGATING
 # needs no lock.
 _PROGRESS = "scope = 'pass over held runs' and key = ''"
-_NOTE = f"""insert into rota.key as k (scope, key, job_id, until, request) values ('pass over held runs', '', '{NO_JOB}', '{FOR_EVER}',"""
+_NOTE = f"""insert into rota.key as noted (scope, key, job_id, until, request) values ('pass over held runs', '', '{NO_JOB}', '{FOR_EVER}',"""
 REGATING = f"select request::jsonb from rota.key where {_PROGRESS}"
 NOTE_REGATING = f"{_NOTE} %s) on conflict (scope, key) do update set request = excluded.request"
 REQUEST_REGATING = f"""{_NOTE} '{{"again": true}}')
-on conflict (scope, key) do update set request = (k.request::jsonb || excluded.request::jsonb)::text"""
+on conflict (scope, key) do update set request = (noted.request::jsonb || excluded.request::jsonb)::text"""
 
 _RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.policy, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
