@@ -11,8 +11,12 @@ from pathlib import Path
 from servers.install import faketime_library
 
 FILE = "FAKETIME_TIMESTAMP_FILE"
-PATHS = (Path(__file__).parent / "clocked", Path(__file__).parents[2] / "compose" / "demo")
-"""Folders for PYTHONPATH: a `time.sleep` that works with libfaketime, and the demo app."""
+PATHS = (
+    Path(__file__).parent / "clocked",
+    Path(__file__).parents[2] / "compose" / "demo",
+    Path(__file__).resolve().parent,
+)
+"""Folders for PYTHONPATH: a `time.sleep` that works with libfaketime, the demo app, and its versions."""
 
 
 def library() -> Path:
