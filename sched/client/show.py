@@ -62,7 +62,7 @@ def _skipped(store: Store, view: JobView, tick: str) -> Generator[Transaction[An
 
 
 def _in_series(job: Row | None, first: str, tick: str, last: str) -> bool:
-    """Whether a time within a series is one of its ticks. Any is, if the store no longer has the schedule of that time."""
+    """Whether a time within a series is one of its ticks. If the store no longer has that schedule, every time counts."""
     if job is None or not isinstance(job["schedule"], dict):
         return True
     fields = {name: job["schedule"].get(name) for name in RULES}

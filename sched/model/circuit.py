@@ -3,7 +3,7 @@
 A breaker is closed, open or half open. While it is open, it is a pause. While it is half open, it lets probes through, level by level.
 
 Workers report only faults. The store knows how many runs have started and how many are still active, so every other run has ended
-without a fault, on whichever worker. A success therefore costs no report.
+without a fault, on any worker. A success therefore costs no report.
 
 A key that has failed or is paused has a row of its own among the limits (`key_row`). A report writes only that row, and a look at
 held runs reads only the rows of the keys at hand, however many keys fail.
@@ -203,7 +203,7 @@ def circuit_of(limit: StoredLimit, key: str | None, state: dict[str, Any], now: 
 
 
 def _mixed(faults: int, successes: int, most: int) -> str:
-    """The last `most` of these outcomes, evenly mixed, because nobody knows their order."""
+    """The last `most` of these outcomes, evenly mixed, because the store does not know their order."""
     total = faults + successes
     places = range(max(0, total - most), total)
     return "".join("01"[(n + 1) * faults // total - n * faults // total] for n in places)

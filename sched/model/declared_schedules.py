@@ -1,4 +1,4 @@
-"""What `rota apply` remembers of a schedule that the code declares, and how the code differs from a stored schedule. Pure."""
+"""Records the runs and pauses of declared schedules for `rota apply`, and compares the code with a stored schedule. Pure."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Applied(NamedTuple):
 
 
 class Memory(NamedTuple):
-    """What outlasts the job and the history of a declared schedule. A scheduler that ends the job does not change it.
+    """The record of a declared schedule, which outlasts its job and history. A scheduler that ends the job does not change it.
 
     job: the id of its latest job.
     request: the hash of its definition in the code, at the latest apply. Empty if it is unknown.
