@@ -9,7 +9,7 @@ from rota.sched.model.names import HandlerRow
 from rota.sched.store.common.limits import announce_limits
 from rota.sched.store.transaction import transaction
 
-_STORES = pytest.mark.parametrize("place", ["postgres", "sqlite"], indirect=True)
+_STORES = pytest.mark.parametrize("place", [pytest.param("postgres", marks=pytest.mark.slow), "sqlite"], indirect=True)
 
 
 def _send(app="app", **rules):
