@@ -7,7 +7,6 @@ may as well use `asyncio.run`. So the function runs in a thread, which then wait
 from __future__ import annotations
 
 import decimal
-import os
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import Context as Variables
 from contextvars import ContextVar
@@ -17,8 +16,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
-from rota.workers import lazy_results
-from rota.workers.forks import end_fork
+from rota.workers import forks, lazy_results
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -87,13 +85,13 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
 
 
 def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
-    pid = os.getpid()
+    depth = forks.depth
     try:
         value = attempt.handler.invoke(ctx, arguments)
     except BaseException as error:
-        _keep_forks_in(pid, error)
+        _keep_forks_in(depth, error)
         raise
-    _keep_forks_in(pid)
+    _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
         if lazy_results.awaitable(value):
             value = _WAIT.get()(attempt, _continue_in_loop(ctx, attempt, value))
@@ -102,7 +100,7 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
 
 
 async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
-    pid = os.getpid()
+    depth = forks.depth
     try:
         value = attempt.handler.invoke(ctx, arguments)
         if type(value) is CoroutineType:  # as nearly always
@@ -110,9 +108,9 @@ async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) ->
         if type(value) not in lazy_results.PLAIN:
             value = await lazy_results.awaited(value)
     except BaseException as error:
-        _keep_forks_in(pid, error)
+        _keep_forks_in(depth, error)
         raise
-    _keep_forks_in(pid)
+    _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
         lazy_results.refuse(attempt.handler.name, value)
     return value
@@ -121,20 +119,20 @@ async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) ->
 async def _continue_in_loop(ctx: Context, attempt: Attempt, value: Any) -> Any:
     async with AsyncExitStack() as stack:
         await enter(stack, [hook for hook in attempt.handler.hooks if hook.in_each_thread], ctx)
-        pid = os.getpid()
+        depth = forks.depth
         try:
             value = await lazy_results.awaited(value)
         except BaseException as error:
-            _keep_forks_in(pid, error)
+            _keep_forks_in(depth, error)
             raise
-        _keep_forks_in(pid)
+        _keep_forks_in(depth)
         return value
 
 
-def _keep_forks_in(pid: int, error: BaseException | None = None) -> None:
+def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:
     """Ends a fork that returns or raises out of the handler. It would go on to leave the hooks, and to end the run a second time."""
-    if os.getpid() != pid:
-        end_fork(error)
+    if forks.depth != depth:
+        forks.end_fork(error)
 
 
 def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:

@@ -17,6 +17,17 @@ from typing import NoReturn
 
 from rota.sched.member.lifecycle import STOP_SIGNALS
 
+depth = 0
+"""Rises in each fork. A run that asked the kernel for its process id instead would spend a twentieth of its time on that."""
+
+
+def _count_fork() -> None:
+    global depth  # noqa: PLW0603 - it describes the process
+    depth += 1
+
+
+os.register_at_fork(after_in_child=_count_fork)
+
 
 @cache
 def separate_forks() -> None:

@@ -107,6 +107,9 @@ class FairQueue:
     def put(self, delivered: DeliveredRun) -> None:
         self._queues[delivered.queue].append(delivered)
 
+    def extend(self, queue: str, runs: Iterable[DeliveredRun]) -> None:
+        self._queues[queue].extend(runs)
+
     def put_back(self, runs: Iterable[DeliveredRun]) -> None:
         """Returns deliveries from `take` to the front of their queues."""
         for delivered in reversed(list(runs)):

@@ -174,8 +174,9 @@ class Pipeline:
         queue, now = queue_of(delivery.queue) or "", time.monotonic()
         bundle = Bundle(len(runs), len(runs)) if len(runs) > 1 else None
         _average(self.bundle_size, queue, len(runs))
-        for work in runs:
-            self._inbox.put(DeliveredRun(delivery, work, RunKey(work.job_id, work.scheduled_for), queue, now, bundle))
+        self._inbox.extend(
+            queue, [DeliveredRun(delivery, work, RunKey._make(work[:2]), queue, now, bundle) for work in runs]
+        )
         self._wake.set()
 
     def put(self, delivered: DeliveredRun) -> None:
@@ -227,7 +228,7 @@ class Pipeline:
                 run,
                 self.handlers[run.handler],
                 now,
-                _policy(run),
+                NO_POLICY if run.policy is None else _policy(run.key, run.policy),
                 checkpoint=run.checkpoint,
                 unknown_after=after,
             )
@@ -300,16 +301,17 @@ class Pipeline:
 
     def _acknowledge(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
         """Settles the messages of runs whose ends are stored."""
-        kinds: Counter[str] = Counter()
+        stored = [each for each in batch if each[1].key not in refused] if refused else batch
+        self._free_slots([attempt for attempt, _ in stored])
         for attempt, end in batch:
+            if end.kind == "succeeded" and not refused:
+                self._messages.ack(attempt.delivered)
+                continue
             if end.kind == "dead" and not (end.key in refused and refused[end.key].locked):
                 _log_death(attempt, end, refused.get(end.key))
             if end.key in refused:
                 self._refused(attempt, end, refused[end.key])
-                continue
-            kinds[end.kind] += 1
-            self._free_slot(attempt)
-            if end.kind == "release":
+            elif end.kind == "release":
                 self._messages.give_back([attempt.delivered])
             elif end.kind in {"retry", "snooze"} and not end.redispatch:
                 self._messages.defer(attempt.delivered, end.seconds)
@@ -317,6 +319,7 @@ class Pipeline:
                 self._messages.reject(attempt.delivered)
             else:
                 self._messages.ack(attempt.delivered)
+        kinds: Counter[str] = Counter([end.kind for _, end in stored])
         kinds["succeeded"] += kinds.pop("completed", 0)
         for kind, number in kinds.items():
             self.stats.ended(kind, number)
@@ -356,7 +359,7 @@ class Pipeline:
         if standing.state is None and attempt.committing and not attempt.kept:
             self._end(attempt, after_lost_commit(attempt, end))
             return
-        self._free_slot(attempt)
+        self._free_slots([attempt])
         if standing.state is None and (attempt.sent or attempt.committing):
             # An earlier try, or the handler's own commit, has ended the run, but the answer was lost.
             self.stats.ended("succeeded" if attempt.committing else end.kind)
@@ -397,12 +400,11 @@ class Pipeline:
             self._short.popleft()
         return min(BATCH, max(0, self.settings.concurrency + len(self._short) + len(self._locked) - len(self.running)))
 
-    def _free_slot(self, attempt: Attempt) -> None:
-        self._locked.discard(attempt)
-        if self.running.pop((attempt.run.key, attempt.run.fence), None) is not None:
+    def _free_slots(self, attempts: list[Attempt]) -> None:
+        self._locked.difference_update(attempts)
+        if freed := [each for each in attempts if self.running.pop((each.run.key, each.run.fence), None)]:
             now = time.monotonic()
-            if now - attempt.began < 1.0 and not attempt.released:
-                self._short.append(now)
+            self._short.extend([now for each in freed if now - each.began < 1.0 and not each.released])
             self._stir(now)
             self._wake.set()
 
@@ -513,12 +515,10 @@ def _average(means: dict[str, float], queue: str, value: float) -> None:
     means[queue] = 0.98 * means.get(queue, value) + 0.02 * value
 
 
-def _policy(run: Begun) -> Policy:
+def _policy(key: RunKey, text: str) -> Policy:
     """Returns the policy of the run's job. Ignores an invalid policy, which a newer version of Rota may have stored."""
-    if run.policy is None:
-        return NO_POLICY
     try:
-        return Policy.from_json(json.loads(run.policy))
+        return Policy.from_json(json.loads(text))
     except Exception as error:  # noqa: BLE001 - a row can contain anything
-        log.error("run %s: ignoring its own policy: %s", run.key, error)  # noqa: TRY400 - the message is enough
+        log.error("run %s: ignoring its own policy: %s", key, error)  # noqa: TRY400 - the message is enough
         return NO_POLICY

@@ -29,6 +29,7 @@ MOST_RUNS = 500
 """The largest bundle that a member accepts."""
 
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
+_IDS = re.compile(f"(?:{_ID.pattern})+")
 _TICK = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
 _loads = json.JSONDecoder().decode  # faster than `json.loads`, which checks the type of its argument first
 _dumps = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
@@ -63,7 +64,24 @@ def decode(body: bytes) -> list[Work]:
     rows = m.get("runs") if m["v"] == BUNDLE else [[m.get(name) for name in Work._fields]]
     if not isinstance(rows, list) or not 0 < len(rows) <= MOST_RUNS:
         raise UsageError(f"not a work message: a bundle has 1 to {MOST_RUNS} runs, but this is {body[:80]!r}")
-    return [_work(row) for row in rows]
+    return (len(rows) > 1 and _usual(rows)) or [_work(row) for row in rows]
+
+
+def _usual(rows: Sequence[Any]) -> list[Work] | None:
+    """The runs of a bundle as a scheduler writes it, checked column by column. None if `_work` has to look at each row."""
+    try:
+        ids, ticks, numbers, handlers, tenants = zip(*rows, strict=True)
+        usual = (
+            set(map(len, ids)) == {36}
+            and _IDS.fullmatch("".join(ids))
+            and all(datetime.fromisoformat(tick) and _TICK.fullmatch(tick) for tick in set(ticks))
+            and set(map(type, numbers)) == {int}
+            and 0 < min(numbers) <= max(numbers) < 1 << 63
+            and all(isinstance(name, str) and len(name) <= 100 for name in {*handlers, *(set(tenants) - {None})})
+        )
+    except (TypeError, ValueError):
+        return None
+    return list(map(Work._make, rows)) if usual else None
 
 
 def _work(row: Sequence[Any]) -> Work:

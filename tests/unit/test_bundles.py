@@ -41,6 +41,35 @@ def test_an_invalid_bundle_is_rejected(runs):
         decode(json.dumps({"v": 2, "runs": runs}).encode())
 
 
+@pytest.mark.parametrize("field", range(5))
+@pytest.mark.parametrize(
+    "value",
+    [
+        None,
+        True,
+        0,
+        1 << 63,
+        1.0,
+        "",
+        "x" * 101,
+        "g" * 36,
+        [],
+        [1] * 36,
+        "00000000-0000-0000-0000-000000000000" * 2,
+        "2026-02-30T00:00:00.000000Z",
+    ],
+)
+def test_a_bundle_is_checked_like_a_single_run(field, value):
+    def last(runs):
+        try:
+            return decode(json.dumps({"v": 2, "runs": runs}).encode())[-1]
+        except UsageError as error:
+            return str(error)
+
+    odd = [*GOOD[:field], value, *GOOD[field + 1 :]]
+    assert last([GOOD, odd]) == last([odd])
+
+
 # The scheduler.
 
 

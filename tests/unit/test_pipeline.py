@@ -204,7 +204,7 @@ def test_runs_begin_before_a_slot_is_free_only_if_runs_are_short(clock, seconds,
         attempt = a_delivered_attempt()
         attempt.began = clock.now - seconds
         bench.run(attempt)
-        bench.pipeline._free_slot(attempt)
+        bench.pipeline._free_slots([attempt])
     assert bench.pipeline.room() == room
 
 
@@ -215,7 +215,7 @@ def test_a_worker_is_full_when_no_slot_has_been_free_for_a_while(clock):
         busy = a_delivered_attempt()
         bench.run(busy)
     assert bench.pipeline.full(0.5)
-    bench.pipeline._free_slot(busy)
+    bench.pipeline._free_slots([busy])
     bench.run(busy)
     assert not bench.pipeline.full(0.5), "a slot has just changed hands"
 
