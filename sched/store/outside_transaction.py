@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SECONDS = 2.0
-"""The longest wait. It blocks an event loop, so only rare steps may run apart: those for a new queue or a named schedule."""
+"""The longest wait. It blocks an event loop, so only rare steps may run apart: those for a new queue, a named schedule or a day of history."""
 
 
 def apart(store: Any, txn: Transaction[T]) -> T | None:

@@ -286,3 +286,21 @@ def test_a_locked_run_begins_and_ends_once_it_is_free(place):
         assert house.run(place.store.settle(ends))[running.key].locked
     assert house.begin(worker, waiting)
     assert not house.run(place.store.settle(ends))
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize("asyncio", [False, True])
+async def test_a_replace_creates_a_missing_day_of_history(place, client, asyncio):
+    old = client.submit(send.call(1), after(3600), key="k")
+    for name in place.sql(
+        "select inhrelid::regclass::text from pg_inherits where inhparent = 'rota.history'::regclass"
+    ):
+        place.sql(f"drop table {name}")
+    async with await psycopg.AsyncConnection.connect(place.url) as other, AsyncClient(place.store) as later:
+        with psycopg.connect(place.url) as connection:
+            if asyncio:
+                await later.submit(send.call(2), key="k", on_conflict="replace", connection=other)
+            else:
+                client.submit(send.call(2), key="k", on_conflict="replace", connection=connection)
+    assert place.sql(f"select outcome from rota.history where job_id = '{old.id}'") == ["cancelled"]
+    assert place.house.stored() == 1

@@ -8,12 +8,20 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import psycopg
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import StoreFault, Unreachable, UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
 from rota.sched.store.base import BaseStore
+from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.connections.forbid_commit import seal
-from rota.sched.store.postgres.connections.link import AsyncLink, Link, connect_options, drive, drive_async
+from rota.sched.store.postgres.connections.link import (
+    AsyncLink,
+    Link,
+    connect_options,
+    day_is_missing,
+    drive,
+    drive_async,
+)
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.connections.session import BACKEND, pooled
 from rota.sched.store.postgres.create_history_days import make_history
@@ -47,6 +55,8 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
+
+_NO_DAY = "history had no table for today, because no scheduler has run for more than a week: try again"
 
 
 class PostgresStore(
@@ -120,22 +130,33 @@ class PostgresStore(
         """Keeps a handler from ending the transaction on `connection` (see `forbid_commit.py`)."""
         return seal(connection, self._headroom)
 
-    @staticmethod
-    def run_on(connection: object, txn: Transaction[T]) -> T:
+    def run_on(self, connection: object, txn: Transaction[T]) -> T:
         """Runs a transaction inside the caller's open transaction (see `borrowed.py`)."""
         from rota.sched.store.postgres.connections.borrowed import run_on  # noqa: PLC0415 - it imports sqlalchemy, as above
 
+        try:
+            return run_on(connection, txn)
+        except StoreFault as fault:
+            self._add_day(fault.__cause__, fault)
         return run_on(connection, txn)
 
-    @staticmethod
-    async def arun_on(connection: object, txn: Transaction[T]) -> T:
+    async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
         """The asyncio twin of `run_on`."""
         from rota.sched.store.postgres.connections.borrowed import run_on_async  # noqa: PLC0415 - as above
 
+        try:
+            return await run_on_async(connection, txn)
+        except StoreFault as fault:
+            self._add_day(fault.__cause__, fault)
         return await run_on_async(connection, txn)
 
-    @staticmethod
-    def drive(connection: sa.Connection, txn: Transaction[T]) -> T:
+    def _add_day(self, cause: BaseException | None, error: Exception) -> None:
+        """Creates the day of history that a statement on a borrowed connection has missed. Raises `error` if it had another cause."""
+        if not day_is_missing(cause):
+            raise error
+        apart(self, make_history())
+
+    def drive(self, connection: sa.Connection, txn: Transaction[T]) -> T:
         """Runs a transaction's statements inside the transaction that is open on `connection`."""
         if not connection.in_transaction():
             connection.begin()
@@ -146,9 +167,11 @@ class PostgresStore(
         except errors.ReadOnlySqlTransaction:
             connection.invalidate()
             raise
+        except errors.CheckViolation as error:
+            self._add_day(error, error)
+            raise Unreachable(_NO_DAY) from error
 
-    @staticmethod
-    async def adrive(connection: AsyncConnection, txn: Transaction[T]) -> T:
+    async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         """The asyncio twin of `drive`."""
         if not connection.in_transaction():
             await connection.begin()
@@ -160,6 +183,9 @@ class PostgresStore(
         except errors.ReadOnlySqlTransaction:
             await connection.invalidate()
             raise
+        except errors.CheckViolation as error:
+            self._add_day(error, error)
+            raise Unreachable(_NO_DAY) from error
 
     @staticmethod
     def outages(

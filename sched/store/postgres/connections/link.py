@@ -115,7 +115,7 @@ def _can_retry(error: Exception) -> bool:
     return isinstance(error, (errors.DeadlockDetected, errors.SerializationFailure))
 
 
-def _day_is_missing(error: Exception) -> bool:
+def day_is_missing(error: BaseException | None) -> bool:
     """Whether history has no table for a row's day. Does not use the error's text, which depends on the server's language."""
     if not isinstance(error, errors.CheckViolation):
         return False
@@ -188,7 +188,7 @@ class _Link:
                     yield from driving((yield from self._open(deadline)), _missing_days())
                 return (yield from self._once(txn, deadline))
             except (psycopg.Error, OSError) as error:
-                days_missing = _day_is_missing(error)
+                days_missing = day_is_missing(error)
                 if tries < _TRIES and (days_missing or _can_retry(error)):
                     yield from self._rollback()
                     continue
