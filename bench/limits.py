@@ -19,7 +19,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from common import QUEUE, Bench, Report, Size, open_bench, parse
+from common import QUEUE, Bench, Report, Size, open_bench, parse, spread
 from handlers import live, times
 from rota import Client, Submission
 from rota.sched.model.limits import SetLimit, UnsetLimit
@@ -45,6 +45,11 @@ LATENESS = "select extract(epoch from begun_at - due_at)::float8 * 1000 from rot
 PLAIN_RATE = """
 select count(*) / extract(epoch from max(ended_at) - min(begun_at))::float8 from rota.history where handler = 'noop'
 """
+COPY_LIMIT = """
+insert into rota.limits (name, handlers, key, code, own, state)
+select 'tenant:t' || n, handlers, key, code, own, state from rota.limits, generate_series(1, %s) n
+"""
+CASES = ("nothing", "keys", "limits", "holding limits")
 OTHER = "limited"
 """The queue of the runs beside the plain jobs."""
 
@@ -150,48 +155,46 @@ def plain_rate(bench: Bench, jobs: int, others: int = 0) -> float:
             members(bench, stack)
             left = "select exists (select from rota.job) or exists (select from rota.run where handler = 'noop')"
             bench.wait("the plain jobs", lambda: not bench.value(left), pause=0.5)
-    per_s = float(bench.value(PLAIN_RATE))
-    forget(bench)
-    return per_s
+    return float(bench.value(PLAIN_RATE))
 
 
-def beside(bench: Bench, report: Report, jobs: int, many: int) -> None:
-    def clear() -> None:
-        for table in ("job", "run", "limits"):
-            bench.db.execute(f"delete from rota.{table}")
-
-    def hold() -> None:
-        with Client.open(bench.store) as client:
+def fill(bench: Bench, case: str, many: int) -> None:
+    """Store the limits and the limited jobs of a case."""
+    for queue in (QUEUE, OTHER):
+        bench.lift_cap(1_000_000, queue)
+    with Client.open(bench.store) as client:
+        if case == "keys":
+            limit(bench, f"queue:{OTHER}", rate="10/s")
+        if case.endswith("limits"):
+            limit(bench, "tenant:t0", rate="1/d")
+            bench.db.execute(COPY_LIMIT, [many - 1])
+        if case in {"keys", "holding limits"}:
             client.submit_many(Submission(live.call(), queue=OTHER, tenant=f"t{n % many}") for n in range(2 * many))
 
-    def measure(case: str, others: int = 0) -> None:
-        per_s = plain_rate(bench, jobs, others)
-        report.add("beside", case=case, many=many, per_s=round(per_s), ratio=round(per_s / alone, 2))
 
-    clear()
-    bench.lift_cap(1_000_000, OTHER)
-    alone = plain_rate(bench, jobs)
-    report.add("beside", case="nothing", many=0, per_s=round(alone), ratio=1.0)
-    limit(bench, f"queue:{OTHER}", rate="10/s")
-    hold()
-    measure("keys")
-    clear()
-    with Client.open(bench.store) as client:
-        for n in range(many):
-            client.run(client.store.limits(SetLimit(f"tenant:t{n}", rate="1/d")))
-    measure("limits")
-    hold()
-    measure("holding limits", many)
+def beside(report: Report, options: argparse.Namespace) -> None:
+    """Measure the cases in turns, each in a new store."""
+    rates: dict[str, list[float]] = {case: [] for case in CASES}
+    for turn in range(options.rounds):
+        for case in CASES[turn % 4 :] + CASES[: turn % 4]:
+            with open_bench() as bench:
+                fill(bench, case, options.many)
+                rates[case].append(plain_rate(bench, options.plain, options.many if case == "holding limits" else 0))
+            report.log(f"beside {case}: {rates[case][-1]:.0f}")
+    for case, each in rates.items():
+        ratios = (rate / alone for rate, alone in zip(each, rates["nothing"], strict=True))
+        report.add("beside", case=case, many=options.many, per_s=spread(each), ratio=spread(ratios, 2))
 
 
 def main(options: argparse.Namespace) -> None:
     report = Report("limits", options)
-    with open_bench() as bench:
-        bench.lift_cap(1_000_000)
-        slots(bench, report, options.jobs)
-        rate(bench, report)
-        tenants(bench, report, options.held)
-        beside(bench, report, options.plain, options.many)
+    if not options.beside:
+        with open_bench() as bench:
+            bench.lift_cap(1_000_000)
+            slots(bench, report, options.jobs)
+            rate(bench, report)
+            tenants(bench, report, options.held)
+    beside(report, options)
     report.show()
 
 
@@ -203,5 +206,7 @@ if __name__ == "__main__":
             held=Size(200_000, 50_000, 1_000, "jobs of the tenant at its limit"),
             plain=Size(100_000, 30_000, 1_000, "jobs without a limit, beside the keys and limits of others"),
             many=Size(10_000, 10_000, 150, "keys, and limits"),
+            rounds=Size(5, 3, 1, "rounds of `beside`"),
+            beside=Size(False, False, False, "measure only `beside`"),
         )
     )

@@ -29,10 +29,12 @@ from rota.sched.member import monitor
 from rota.sched.member.heartbeat import Heartbeat, join
 from rota.sched.member.lifecycle import Backoff, every, stop_on_signals, until_first
 from rota.sched.member.stats import Stats
+from rota.sched.model.metrics import run_seconds
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
+from rota.sched.store.protocol import MemberFigures
 from rota.sched.store.values import Swept
 
 if TYPE_CHECKING:
@@ -211,11 +213,16 @@ class Scheduler:
             return
         bundler.busy = False
         try:
-            view = await self._command_link.run(self._store.status())
+            bundler.run_seconds = await self._run_lengths()
         except Exception as error:  # noqa: BLE001 - an edited row must not stop claims, which work without these figures
             log.warning("cannot read the lengths of recent runs: %s", error)
-        else:
-            bundler.run_seconds = {queue["name"]: queue["run_s"] for queue in view.queues}
+
+    async def _run_lengths(self) -> dict[str, float | None]:
+        if isinstance(self._store, MemberFigures):
+            live = await self._command_link.run(self._store.figures())
+            return {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
+        view = await self._command_link.run(self._store.status())
+        return {queue["name"]: queue["run_s"] for queue in view.queues}
 
     async def _sweep(self) -> None:
         """Finds dead members, and the runs that lost their worker or their message."""

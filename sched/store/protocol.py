@@ -229,6 +229,14 @@ class WorkerLimits(Protocol):
         """Whether the store still has the limits that this worker has declared. A worker of version 0.2.0 overwrites them."""
 
 
+@runtime_checkable
+class MemberFigures(Protocol):
+    """An optional capability. Without it, a scheduler with a backlog reads the whole `status` to learn how long runs take."""
+
+    def figures(self) -> Transaction[list[Mapping[str, Any]]]:
+        """The `stats` of the live members' last heartbeats."""
+
+
 class Duties(Protocol):
     """Background work that one scheduler does for all."""
 

@@ -47,6 +47,7 @@ class Transaction(Generic[T]):
     dry: roll back at the end. This returns the result without changing anything.
     deadline: the monotonic time at which the link gives up, if that is before the end of its own time limit.
     reads: it writes nothing, so in SQLite it does not take the lock of the writers.
+    generic: one plan suits all values of its parameters, so the database plans each statement only once.
     """
 
     name: str
@@ -57,17 +58,19 @@ class Transaction(Generic[T]):
     dry: bool = False
     deadline: float = math.inf
     reads: bool = False
+    generic: bool = False
 
 
 def transaction(
-    *, pinned: bool = False, single: bool = False, again: bool = False, reads: bool = False
+    *, pinned: bool = False, single: bool = False, again: bool = False, reads: bool = False, generic: bool = False
 ) -> Callable[[Callable[P, Steps[T]]], Callable[P, Transaction[T]]]:
     """Turns a generator function into one that returns a Transaction."""
 
     def decorate(function: Callable[P, Steps[T]]) -> Callable[P, Transaction[T]]:
         @wraps(function)
         def describe(*args: P.args, **kwargs: P.kwargs) -> Transaction[T]:
-            return Transaction(function.__name__, lambda: function(*args, **kwargs), pinned, single, again, reads=reads)
+            steps = partial(function, *args, **kwargs)
+            return Transaction(function.__name__, steps, pinned, single, again, reads=reads, generic=generic)
 
         return describe
 

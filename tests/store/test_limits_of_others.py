@@ -11,6 +11,7 @@ from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.transaction import Query, Transaction
 from rota.sched.timing.schedule import every
 
+from tests.store.stores import on_every_store
 from tests.store.test_plans import HOLD, Plan
 
 OTHERS = """
@@ -74,3 +75,12 @@ def test_a_portion_of_new_gates_reads_no_other_held_runs(house):
     plan = Plan(house, Transaction("regate", lambda: house.store.regate(None, 50), pinned=True))
     assert plan.indexes("run") == {"run_pkey"}
     assert plan.rows_discarded("run") < 1000
+
+
+@on_every_store
+def test_the_figures_of_members_come_without_the_status(place):
+    house = place.house
+    live, left = house.join("worker"), house.join("worker")
+    house.run(house.store.beat(live, {"run_s": {"mail": 0.5}}))
+    house.run(house.store.leave(left, {"run_s": {"mail": 9.0}}))
+    assert [each["run_s"] for each in house.run(house.store.figures())] == [{"mail": 0.5}]

@@ -53,3 +53,17 @@ def test_the_rows_of_idle_keys_are_deleted(house):
     house.bed.pass_time(61)
     house.run(house.store.limits(PauseLimit("queue:mail", 60.0, "me", key="new")))
     assert house.sql("select own ->> 'key' from rota.limits where name ^@ 'key:' order by 1") == [("new",), ("paused",)]
+
+
+def test_a_look_reads_few_groups_while_its_limit_has_room_for_few(house, monkeypatch):
+    house.sql("""insert into rota.limits (name, key, own) values ('queue:mail', 'tenant', '{"running": 1}')""")
+    house.sql(HOLD, '["mail", ["queue:mail", "N"]]', 1, 500)
+    marks, read, held_in = Bookmarks(), [], house.store.held_in
+    monkeypatch.setattr(house.store, "held_in", lambda gates, most: read.append(len(gates)) or held_in(gates, most))
+
+    @transaction(pinned=True)
+    def one_look():
+        return (yield from look(house.store, marks, {"mail"}, (yield from house.store.lock_turns()), 500))
+
+    assert [sum(house.run(one_look()).take.values()) for _ in range(2)] == [1, 1]
+    assert read == [100, 12]

@@ -72,3 +72,19 @@ def test_transactions_use_the_settings_of_rota(store_url, make_pgbouncer, pooled
         "lock_timeout": "0",
         "DateStyle": "ISO, DMY",
     }
+
+
+def test_the_statements_of_workers_are_planned_once_even_for_single_runs(house):
+    plans = (
+        "select sum(custom_plans)::int, sum(generic_plans)::int from pg_prepared_statements where statement ~ 'xfence'"
+    )
+
+    @transaction()
+    def planned():
+        return (yield Query(plans))[0]
+
+    for _ in range(15):
+        *_, begun = house.started()
+        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+    custom, generic = house.run(planned())
+    assert (custom, generic > 0) == (0, True)

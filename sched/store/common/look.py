@@ -33,6 +33,8 @@ WINDOW = 100
 """The most groups of a line that one look reads."""
 SWEEP = 0.05
 """The pause before the next window, in seconds, if most keys of a window could not start."""
+BUSY_SWEEP = 0.25
+"""The same while the scheduler has a backlog of other jobs, which would otherwise lose a sixth of their rate."""
 _CHUNK = 20
 """The number of groups that a look reads at once while it finds the families."""
 _RECENT = 50
@@ -54,10 +56,13 @@ class Bookmarks:
     """What a scheduler remembers between its looks. It only saves time, so it may be lost or outdated."""
 
     window: int = WINDOW
+    sweep: float = SWEEP
     any_held: bool = False
     """Whether the last look found held runs."""
     sweeps: dict[str, tuple[str, str]] = field(default_factory=dict)
     """For each long line, the place of its latest turn, and how far the looks have come since."""
+    narrow: dict[str, int] = field(default_factory=dict)
+    """The size of the next window of each long line whose limit has run out of room. A rate may have room for only one run."""
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
 
@@ -159,11 +164,13 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
         turn = _latest_turn(limits, {}, name)
         since, place = marks.sweeps.get(name, ("", ""))
         place = place if since == turn else turn
-        found = yield from _after(store, line, place, marks.window + 1)
-        if len(found) <= marks.window:
+        size = marks.narrow.get(name, marks.window)
+        found = yield from _after(store, line, place, size + 1)
+        if len(found) <= size:
             short += found
+            marks.narrow.pop(name, None)
         else:
-            starts = tuple(family.start for family in line)
+            starts = tuple(family.start for family in line if size == marks.window)
             recent = [*(each for each in marks.arrived if each not in marks.started), *marks.started]
             spare = [each for each in recent if each.startswith(starts)]
             long[name] = _Part(place, found[:-1], spare)
@@ -204,8 +211,9 @@ def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, S
         end = place_of(part.gates[-1])
         marks.sweeps[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end)
         served = len(set(part.gates).intersection(taken))
+        marks.narrow[name] = min(marks.window, marks.enough + 2 * served) if name in turns.stops else marks.window
         if name not in turns.stops and (served or end > part.place):  # a sweep rests once in each round
-            soonest = min(soonest, 0.0 if served >= marks.enough else SWEEP)
+            soonest = min(soonest, 0.0 if served >= marks.enough else marks.sweep)
     if long:
         marks.started = _latest(marks.started, taken)
     return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns

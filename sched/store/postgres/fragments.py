@@ -27,7 +27,12 @@ def array(values: Iterable[object]) -> str:
 
     The driver inspects every element of a list. For large batches that takes longer than the statement itself.
     """
-    return f"{{{','.join(map(str, values))}}}"
+    return text_array(map(str, values))
+
+
+def text_array(values: Iterable[str]) -> str:
+    """Like `array`, for values that are text already."""
+    return f"{{{','.join(values)}}}"
 
 
 def quoted(values: Iterable[str]) -> str:
@@ -132,13 +137,14 @@ def key_of(run: str) -> str:
       select coalesce({text}, '') as text from (select coalesce({own} ->> 'key', l.key) as name) k offset 0) k)"""
 
 
-def gates(run: str, job_id: str, alone: str) -> str:
+def gates(run: str, job_id: str, alone: str, limited: str = "exists (select from rota.limits)") -> str:
     """SQL for the limits that a run has to pass, in the form of `rota.sched.model.gates.gates`.
 
     alone: whether the runs of its job must not overlap.
+    limited: a quick test that is true if a stored limit may apply to the run.
     """
     after = f"{run}.policy ->> 'after' ~ '{JOB_ID}'"
-    return f"""case when {alone} or {after} or exists (select from rota.limits) then (
+    return f"""case when {alone} or {after} or {limited} then (
     select (jsonb_build_array({run}.queue) || jsonb_agg(jsonb_build_array(name, key) order by kind, name collate "C"))::text from (
       select l.name, {key_of(run)} as key, (strpos(l.name, ':') > 0)::int as kind
       from rota.limits l where {covers(run)}

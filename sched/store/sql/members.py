@@ -31,6 +31,12 @@ class Members(Base):
         ((member,),) = yield Query(sa.select(sa.func.max(m.id)).where(m.host == new.host, m.pid == new.pid))
         return int(member)
 
+    @transaction(reads=True)
+    def figures(self) -> Steps[list[Mapping[str, Any]]]:
+        """The `stats` of the live members' last heartbeats."""
+        rows = yield Query(sa.select(t.member.c.stats).where(t.member.c.state == "live"))
+        return [json.loads(stats) for (stats,) in rows]
+
     @transaction()
     def beat(self, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
         """Records a heartbeat and returns the store's time. Returns None if the member is no longer live."""

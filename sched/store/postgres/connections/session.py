@@ -11,6 +11,7 @@ acknowledged jobs.
 
 from __future__ import annotations
 
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from psycopg import sql
@@ -55,7 +56,7 @@ class Session:
         tolerate(connection)
         self.pooled = pooled(connection, backend)
         self._settings = {**_SETTINGS, **(_SINCE_17 if connection.info.server_version >= 170000 else {})}
-        self._pinned = False
+        self._chosen = _choices(pinned=False, generic=False)
 
     def setup(self) -> sql.SQL | None:
         """Statements to run once on a new connection."""
@@ -65,7 +66,7 @@ class Session:
 
     def begin(self, txn: Transaction[Any]) -> sql.SQL:
         """The statements that begin a transaction."""
-        choices = _choices(txn.pinned) if txn.pinned != self._pinned else {}
+        choices = self._changes(txn)
         if self.pooled:
             return sql.SQL(f"begin isolation level {_ISOLATION}; {_all_settings(self._settings | choices, local=True)}")
         return sql.SQL(f"begin; {_set(choices, local=True)}" if choices else "begin")
@@ -76,10 +77,14 @@ class Session:
 
     def planner_choices(self, txn: Transaction[Any]) -> sql.SQL | None:
         """The statement to run before a transaction in autocommit mode, if the planner's choices have to change."""
-        if txn.pinned == self._pinned:
+        if not (changes := self._changes(txn)):
             return None
-        self._pinned = txn.pinned
-        return sql.SQL(_set(_choices(txn.pinned)))
+        self._chosen = _choices(pinned=txn.pinned, generic=txn.generic)
+        return sql.SQL(_set(changes))
+
+    def _changes(self, txn: Transaction[Any]) -> dict[str, str]:
+        wanted = _choices(pinned=txn.pinned, generic=txn.generic and not self.pooled)
+        return {} if wanted is self._chosen else dict(wanted.items() - self._chosen.items())
 
 
 def pooled(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], backend: int) -> bool:
@@ -94,8 +99,11 @@ def pooled(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], b
     return True
 
 
-def _choices(pinned: bool) -> dict[str, str]:  # noqa: FBT001 - as in Transaction
-    return dict.fromkeys(_CHOICES, "off" if pinned else "on")
+@cache
+def _choices(*, pinned: bool, generic: bool) -> dict[str, str]:
+    # For a small batch, a custom plan looks cheaper than the generic one. Postgres would plan each call, which takes longer than the call.
+    plans = {"plan_cache_mode": "force_generic_plan" if generic else "auto"}
+    return dict.fromkeys(_CHOICES, "off" if pinned else "on") | plans
 
 
 def _all_settings(settings: dict[str, str], *, local: bool = False) -> str:

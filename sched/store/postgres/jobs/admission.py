@@ -14,7 +14,7 @@ from psycopg.types.json import Jsonb
 from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.states import is_under_way, takes_slot
-from rota.sched.store.common.look import look
+from rota.sched.store.common.look import BUSY_SWEEP, SWEEP, look
 from rota.sched.store.postgres.fragments import (
     HELD,
     IDLE,
@@ -49,12 +49,18 @@ select g.limits, x.held, {tick("x.since")} from g cross join lateral (
 where x.held > 0
 """
 
+
+def _first_group(condition: str) -> str:
+    """SQL for the gates of the first group that meets a condition. For `min`, the planner has read all held runs."""
+    return f"(select r.limits from rota.run r where r.ready_at = {HELD} and {condition} order by r.limits limit 1)"
+
+
 # This reads one index entry for each group, and then up to `most` of its runs.
 GROUPS = f"""
 with recursive g as (
-  select min(limits) as limits from rota.run where ready_at = {HELD}
+  select {_first_group("true")} as limits
   union all
-  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > g.limits) from g
+  select {_first_group("r.limits > g.limits")} from g
   where g.limits is not null
 )
 {_COUNTED}"""
@@ -62,9 +68,9 @@ with recursive g as (
 # This reads one index entry for each group.
 BETWEEN = f"""
 with recursive g as (
-  select min(limits) as limits from rota.run where ready_at = {HELD} and limits > %(low)s and limits < %(high)s
+  select {_first_group("r.limits > %(low)s and r.limits < %(high)s")} as limits
   union all
-  select (select min(r.limits) from rota.run r where r.ready_at = {HELD} and r.limits > g.limits and r.limits < %(high)s) from g
+  select {_first_group("r.limits > g.limits and r.limits < %(high)s")} from g
   where g.limits is not null
 )
 select limits from g where limits is not null limit %(most)s
@@ -170,6 +176,7 @@ class Admission(Shared):
     def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
         """Starts held runs whose limits have room."""
         now = yield from self.lock_turns()
+        me.bookmarks.sweep = BUSY_SWEEP if time.monotonic() < me.busy_until else SWEEP
         turns = yield from look(self, me.bookmarks, {queue for _, queue in me.lanes}, now, most)
         rows = []
         for statement, probing in ((ADMIT, False), (PROBE, True)):

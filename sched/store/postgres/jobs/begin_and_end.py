@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
@@ -30,6 +31,7 @@ from rota.sched.store.postgres.fragments import (
     quoted,
     same_run,
     sparse,
+    text_array,
     tick,
     with_error,
 )
@@ -235,7 +237,7 @@ where {SAME_RUN} and r.owner = %(member)s and r.state = 'running'
 class BeginAndEnd:
     """From begin to end. Each statement commits on its own, and the work may stop after any of them."""
 
-    @transaction(pinned=True, single=True)
+    @transaction(pinned=True, generic=True, single=True)
     def begin(
         self,
         member: int,
@@ -254,18 +256,18 @@ class BeginAndEnd:
         )
         if not rows:
             raise Superseded(f"worker {member} was declared dead and cannot begin runs")
-        begun = [Begun(refs[n - 1][0], *run) for _, n, *run in rows if n is not None]
+        begun = [Begun._make((refs[row[1] - 1][0], *row[2:])) for row in rows if row[1] is not None]
         if len(begun) == len(refs):
             return Begins(begun, {})
         taken = {b.key for b in begun}
         return (yield from _refuse(begun, [ref for ref in refs if ref[0] not in taken], handlers, unknown_after))
 
-    @transaction(pinned=True, single=True)
+    @transaction(pinned=True, generic=True, single=True)
     def settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
         return (yield from _settle(ends))
 
-    @transaction(pinned=True, single=True, again=True)
+    @transaction(pinned=True, generic=True, single=True, again=True)
     def compare(
         self,
         member: int,
@@ -326,7 +328,7 @@ def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
 def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     batches: defaultdict[str, list[End]] = defaultdict(list)
     late = []
-    for end in sorted(ends, key=lambda end: end.key):  # the order in which rows are locked
+    for end in sorted(ends, key=attrgetter("key")):  # the order in which rows are locked
         if end.kind != "completed":
             batches[_STATEMENTS[end.kind]].append(end)
         elif end.reason or end.result or end.error:
@@ -369,7 +371,8 @@ def _standings(keys: list[RunKey]) -> Steps[tuple[dict[RunKey, Standing], list[R
 
 
 def _keys(keys: Collection[RunKey]) -> dict[str, Any]:
-    return {"ids": array([key.job_id for key in keys]), "ticks": array([key.scheduled_for for key in keys])}
+    ids, ticks = zip(*keys, strict=True) if keys else ((), ())
+    return {"ids": text_array(ids), "ticks": text_array(ticks)}
 
 
 def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
@@ -381,10 +384,8 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
     return {
         **_keys(keys),
         "fences": array(fences),
-        "kinds": array(kinds),
+        "kinds": text_array(kinds),
         "reasons": sparse(reasons),
         "results": sparse(results),
         "errors": sparse(errors),
-        "seconds": array(seconds),
-        "redispatch": array(redispatch),
-    }
+    } | ({"seconds": array(seconds), "redispatch": array(redispatch)} if _STATEMENTS.get(kinds[0]) is RETURN else {})

@@ -27,6 +27,7 @@ from rota.sched.store.postgres.fragments import (
     SAME_RUN,
     alone,
     array,
+    covers,
     gates,
     quoted,
     tick,
@@ -106,6 +107,10 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
 from me, next
 """
 
+_LIMITED = """((gone.queue, gone.handler) in (select * from limited)
+    or gone.tenant is not null and (select true from rota.limits l where l.name = 'tenant:' || gone.tenant) is not null)"""
+"""Whether a limit applies to a claimed job. Finding its gates would make the claim of a plain job a third slower."""
+
 # The index job_due serves each lane, and no lane is read beyond its limit.
 CLAIM = f"""
 with {LIVE_MEMBER},
@@ -121,13 +126,17 @@ gone as (
   delete from rota.job j using due x where {SAME_JOB}
   returning j.id, scheduled_for, part, {JOB_TO_RUN}, next_run_at
 ),
+limited as materialized (
+  select queue, handler from (select distinct queue, handler, null::text as tenant from gone where exists (select from rota.limits)) x
+  where exists (select from rota.limits l where {covers("x")})
+),
 live as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, limits, ready_at)
   select id, scheduled_for, part, case when limits is null then 'waiting' else 'held' end,
     case when limits is null then nextval('rota.number') else 0 end, %(member)s, {JOB_TO_RUN},
     next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null then {HELD} end
-  from (select *, {gates("gone", "id", "false")} as limits from gone offset 0) x
+  from (select *, {gates("gone", "id", "false", _LIMITED)} as limits from gone offset 0) x
   on conflict do nothing
   returning due_at, limits, dispatch, job_id, scheduled_for, queue, handler, tenant
 )
@@ -165,7 +174,7 @@ class Claims(Shared):
         """The state of a scheduler."""
         return self.schedulers.setdefault(member, SchedulerState(member))
 
-    @transaction(pinned=True, single=True)
+    @transaction(pinned=True, generic=True, single=True)
     def claim(self, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
         """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Takes at most `limit` in total.
 
@@ -182,6 +191,8 @@ class Claims(Shared):
         if busy and limit:
             yield from _take(me, limit)
         dispatches, me.taken = me.taken, []
+        if len(dispatches) >= limit > 0:
+            me.busy_until = time.monotonic() + pacing.BUSY_SECONDS
         wait = pacing.wait_after_claim(me, wait, busy=busy, firing=me.firing)
         return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.quiet)
 

@@ -117,7 +117,7 @@ select {DISPATCH} from fired where state = 'waiting'
 class FireSchedules(Shared):
     """Claims of schedules, and starts of held runs."""
 
-    @transaction(pinned=True)
+    @transaction(pinned=True, generic=True)
     def fire(self, member: int, limit: int) -> Steps[Fired]:
         """Starts held runs whose limits have room, and advances up to `limit` due schedules.
 

@@ -28,6 +28,8 @@ WHOLE_SECONDS, WHOLE_SHARE = 60.0, 0.001
 """Every minute, a poll reads all lanes from the start to find rows that were changed by hand. Slow polls do so less often."""
 DEAF_SECONDS = 5.0
 """Replaces WHOLE_SECONDS while notifications do not arrive."""
+BUSY_SECONDS = 5.0
+"""For this long after a full claim, a scheduler counts as busy. A full queue interrupts the claims of a backlog."""
 LONG_AGO = 86_400.0
 """If a schedule has been due for longer than this many seconds, schedules are read from the start."""
 

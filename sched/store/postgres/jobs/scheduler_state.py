@@ -46,6 +46,8 @@ class SchedulerState:
     turn_at: float = 0.0
     """The time when held runs may start next."""
     bookmarks: Bookmarks = field(default_factory=Bookmarks)
+    busy_until: float = 0.0
+    """The scheduler has a backlog until then, because a claim has published as many runs as it could."""
     poll_at: float = 0.0
     deep_at: float = 0.0
     whole_at: float = 0.0

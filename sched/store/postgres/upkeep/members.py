@@ -29,6 +29,11 @@ where id = %s and state = 'live' returning {tick("clock_timestamp()")}
 class Members(Shared):
     """Members. Only sweeps decide whether a lease has expired, and they use the store's clock."""
 
+    @transaction(single=True, again=True, pinned=True)
+    def figures(self) -> Steps[list[Mapping[str, Any]]]:
+        """The `stats` of the live members' last heartbeats."""
+        return [stats for (stats,) in (yield Query("select stats from rota.member where state = 'live'"))]
+
     @transaction()
     def join(self, new: NewMember) -> Steps[int]:
         """Adds a process as a live member and returns its new id.
