@@ -1,8 +1,14 @@
 """Runs isolated handlers (`@app.handler(isolate="process")`) in separate processes, which can be killed.
 
-This is the worker's side, and `workers/isolated_child.py` is the other. If no process is idle, an attempt starts a new one. A process
-loads the app once and then runs one attempt after the other. If an attempt is cancelled or exceeds its timeout, the worker kills
-the process with all its child processes, and replaces it. This module runs in the event loop.
+This is the worker's side, and `workers/isolated_child.py` is the other. A process loads the app once and then runs one attempt after
+the other. If an attempt is cancelled or exceeds its timeout, the worker kills the process with all its child processes, and
+replaces it. This module runs in the event loop.
+
+Loading an app takes as long as hundreds of short attempts. So an attempt that finds no idle process takes whichever is free first,
+a new one or a used one. Only a few processes start at a time, because more would slow each other down. That number doubles while
+an attempt keeps waiting: the handlers may be long, or the app's import may wait for something other than a core.
+
+No process is a fork. Apps open connections and start threads on import, and each process needs its own.
 """
 
 from __future__ import annotations
@@ -38,6 +44,10 @@ IDLE_SECONDS = 60.0
 """The time after which an idle process ends."""
 START_SECONDS = 60.0
 """The time limit for a process to load the app."""
+DOUBLE_SECONDS = 1.0
+"""The number of processes that may start at a time doubles whenever an attempt has waited this much longer."""
+CLOSE_SECONDS = 3.0
+"""The time that a stopping worker waits for processes that are still loading the app, before it kills them."""
 _END_SECONDS = 5.0
 """The time limit for a process to end by itself, and for the kernel to end a killed one."""
 
@@ -62,6 +72,10 @@ class Isolated:
         self._prepare = prepare
         self._room = asyncio.Semaphore(settings.concurrency)
         self._idle: list[_Child] = []
+        self._waiting: dict[asyncio.Future[_Child | BaseException], float] = {}
+        """The attempts that wait for a process, oldest first, each with the monotonic time at which it began to wait."""
+        self._starting: list[asyncio.Task[_Child]] = []
+        self._spare_cores = max(1, _cores() - 1)  # the worker and its running handlers need one, too
         self._backoff = Backoff(0.5, 30.0)
         self._ending: set[asyncio.Task[int | None]] = set()
 
@@ -94,29 +108,82 @@ class Isolated:
                 late = f"attempt {attempt.run.attempt} did not end within its timeout of {attempt.timeout:g} s"
                 raise TimeoutError(f"{late}: its process was killed") from None
             raise
-        self._keep(child)
+        child.used = True
+        self._offer(child)
         return end
 
     async def close(self) -> None:
         """Ends all processes. Call this only when no attempt is running."""
+        if self._starting:  # a process that has loaded the app can end by itself, and so run the end of the app's hooks
+            await asyncio.wait(self._starting, timeout=CLOSE_SECONDS)
+        while self._starting:
+            self._starting[-1].cancel()
+            await asyncio.wait(self._starting[-1:])
         while self._idle:
             self._retire(self._idle[-1])
         if self._ending:
             await asyncio.wait(self._ending)
 
     async def _take(self) -> _Child:
-        """Returns the process that became idle last, or a new process."""
+        """Returns the process that became idle last, or else waits for a process."""
         if self._idle:
             child = self._idle.pop()
             child.idle.cancel()
             return child
-        try:
-            child = await self._start()
-        except CannotStart:
+        found = await self._wait()
+        if isinstance(found, BaseException):
             await asyncio.sleep(self._backoff.pause())  # keeps the slot, so that the next start has to wait
+            raise found
+        return found
+
+    async def _wait(self) -> _Child | BaseException:
+        """Waits in line for a process that is free, or for a start that fails."""
+        turn: asyncio.Future[_Child | BaseException] = asyncio.get_running_loop().create_future()
+        self._waiting[turn] = time.monotonic()
+        try:
+            while not turn.done():
+                self._grow()
+                await asyncio.wait([turn], timeout=DOUBLE_SECONDS)
+        except asyncio.CancelledError:
+            self._waiting.pop(turn, None)
+            if turn.done():
+                self._offer(turn.result())
+            for start in self._starting[len(self._waiting) :]:
+                if not start.cancelling():
+                    start.cancel()
             raise
-        self._backoff.reset()
-        return child
+        return turn.result()
+
+    def _grow(self) -> None:
+        """Starts processes for the waiting attempts, as many as may start at this time."""
+        if not self._waiting:
+            return
+        waited = time.monotonic() - next(iter(self._waiting.values()))
+        allowed = self._spare_cores << int(waited / DOUBLE_SECONDS)
+        while len(self._starting) < min(allowed, len(self._waiting)):
+            self._starting.append(asyncio.create_task(self._start()))
+            self._starting[-1].add_done_callback(self._started)
+
+    def _started(self, start: asyncio.Task[_Child]) -> None:
+        self._starting.remove(start)
+        if not start.cancelled():
+            if (error := start.exception()) is None:
+                self._backoff.reset()
+            self._offer(error or start.result())
+        self._grow()
+
+    def _offer(self, found: _Child | BaseException) -> None:
+        """Passes a free process, or the error of a start, to the attempt that has waited longest."""
+        if self._waiting:
+            turn = next(iter(self._waiting))
+            del self._waiting[turn]
+            turn.set_result(found)
+        elif isinstance(found, _Child):
+            found.used = True
+            self._idle.append(found)
+            found.idle = asyncio.get_running_loop().call_later(IDLE_SECONDS, self._retire, found)
+        else:
+            log.warning("a spare process for isolated handlers did not start: %s", found)
 
     async def _start(self) -> _Child:
         app = self._settings.app
@@ -138,11 +205,6 @@ class Isolated:
             return child
         exitcode = await self._end(child, 1.0)
         raise CannotStart(f"no process for the handler: {why or f'while it loaded {app} it {_death(exitcode)}'}")
-
-    def _keep(self, child: _Child) -> None:
-        child.used = True
-        self._idle.append(child)
-        child.idle = asyncio.get_running_loop().call_later(IDLE_SECONDS, self._retire, child)
 
     def _retire(self, child: _Child) -> None:
         child.idle.cancel()
@@ -166,7 +228,7 @@ class _Child:
 
     idle: asyncio.TimerHandle
     used = False
-    """Whether the process has completed an attempt before."""
+    """Whether the process has completed an attempt or has been idle, so that it may have died unnoticed."""
     begun = False
     """Whether the process has begun its current attempt."""
 
@@ -269,6 +331,11 @@ class _Child:
         Does not reap it, so that its id stays reserved. Raises ChildProcessError if it was reaped.
         """
         return os.waitid(os.P_PID, self._pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+
+
+def _cores() -> int:
+    """Returns the number of cores that this process may use."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def _start_shielded(process: BaseProcess) -> None:

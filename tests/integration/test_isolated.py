@@ -95,6 +95,124 @@ async def test_there_are_never_more_processes_than_the_concurrency():
         assert len(pids) <= 2
 
 
+class GatedApp:
+    """An app whose import notes the id of its process, and then waits until the test lets it pass or fail."""
+
+    def __init__(self, folder):
+        self._folder = folder
+        (folder / "gated_app.py").write_text(
+            "import os, pathlib, time\n"
+            "mine = pathlib.Path(__file__).with_name(f'{os.getpid()}.loading')\n"
+            "mine.touch()\n"
+            "while not (word := mine.read_text()): time.sleep(0.01)\n"
+            "assert word == 'pass', word\n"
+            "from isolated_app import app\n"
+        )
+
+    def pids(self):
+        return {int(path.stem) for path in self._folder.glob("*.loading")}
+
+    async def next(self, *known):
+        """Waits for the one process that loads the app next."""
+        await until_async(lambda: self.pids() - set(known))
+        (pid,) = self.pids() - set(known)
+        return pid
+
+    def let(self, pid, word="pass"):
+        (self._folder / f"{pid}.loading").write_text(word)
+
+
+@pytest.fixture
+def gated(tmp_path, monkeypatch):
+    """The app `gated_app:app` on two cores, where one process starts at a time however long attempts wait."""
+    monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
+    monkeypatch.setattr(isolated, "_cores", lambda: 2)
+    monkeypatch.setattr(isolated, "DOUBLE_SECONDS", 3600.0)
+    monkeypatch.setattr(isolated, "START_SECONDS", 3600.0)
+    monkeypatch.setattr(isolated, "CLOSE_SECONDS", 0.0)
+    return GatedApp(tmp_path)
+
+
+async def test_short_attempts_share_the_first_process_and_the_close_ends_one_that_still_starts(gated):
+    async with pool(app="gated_app:app", size=8) as found:
+        ends = asyncio.gather(*(result(found, "where") for _ in range(20)))
+        first = await gated.next()
+        gated.let(first)
+        assert {end["pid"] for end in await ends} == {first}
+        second = await gated.next(first)
+    assert gated.pids() == {first, second}
+    assert end_soon(first, second)
+
+
+async def test_the_close_lets_a_starting_process_load_the_app_and_end_by_itself(gated, monkeypatch):
+    monkeypatch.setattr(isolated, "CLOSE_SECONDS", 3600.0)
+    async with pool(app="gated_app:app") as found:
+        ends = asyncio.gather(*(result(found, "echo", value=1) for _ in range(2)))
+        first = await gated.next()
+        gated.let(first)
+        await ends
+        second = await gated.next(first)
+        (start,) = found._starting
+        gated.let(second)
+    assert start.result()._pid == second
+    assert end_soon(first, second)
+
+
+async def test_long_attempts_get_one_new_process_after_the_other(gated, tmp_path):
+    async with pool(app="gated_app:app", size=3) as found:
+        ends = asyncio.gather(*(result(found, "waits", gate=str(tmp_path / "gate")) for _ in range(3)))
+        pids: list[int] = []
+        for _ in range(3):
+            pids.append(await gated.next(*pids))
+            gated.let(pids[-1])
+        (tmp_path / "gate").touch()
+        assert await ends == ["through"] * 3
+
+
+async def test_an_import_that_waits_does_not_hold_back_other_starts_and_a_cancel_ends_them(gated, monkeypatch):
+    monkeypatch.setattr(isolated, "DOUBLE_SECONDS", 0.05)
+    async with pool(app="gated_app:app", size=3) as found:
+        ends = asyncio.gather(*(result(found, "where") for _ in range(5)))
+        await until_async(lambda: len(gated.pids()) == 3)
+        ends.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await ends
+        await until_async(lambda: gone(*gated.pids()))
+    assert len(gated.pids()) == 3
+
+
+async def test_a_failed_start_fails_only_the_attempt_that_has_waited_longest(gated):
+    async with pool(app="gated_app:app") as found:
+        older, younger = [asyncio.create_task(result(found, "echo", value=1)) for _ in range(2)]
+        first = await gated.next()
+        gated.let(first, "no database")
+        gated.let(await gated.next(first))
+        with pytest.raises(CannotStart, match="no database"):
+            await older
+        assert await younger == 1
+
+
+async def test_a_failed_start_that_no_attempt_waits_for_is_logged(gated, caplog):
+    async with pool(app="gated_app:app") as found:
+        ends = asyncio.gather(*(result(found, "echo", value=1) for _ in range(2)))
+        first = await gated.next()
+        gated.let(first)
+        assert await ends == [1, 1]
+        gated.let(await gated.next(first), "no database")
+        await until_async(lambda: "no database" in caplog.text)
+        assert await result(found, "echo", value=1) == 1
+
+
+async def test_an_attempt_that_is_cancelled_just_as_it_gets_a_process_passes_it_on(gated):
+    async with pool(app="gated_app:app") as found:
+        older, younger = [asyncio.create_task(result(found, "where")) for _ in range(2)]
+        first = await gated.next()
+        next(iter(found._waiting)).add_done_callback(lambda _: older.cancel())
+        gated.let(first)
+        assert (await younger)["pid"] == first
+        assert older.cancelled()
+
+
 async def test_an_idle_process_ends_after_a_while(monkeypatch):
     monkeypatch.setattr(isolated, "IDLE_SECONDS", 0.1)
     async with pool() as found:
