@@ -10,6 +10,7 @@ from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.attempts import End
 from rota.sched.model.policy import NO_POLICY
 from rota.sched.model.states import LOSSES_LIMIT
+from rota.workers.writes import NOTHING, Pending
 
 if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
@@ -59,6 +60,9 @@ class Attempt:
     sent: the end was sent before, but the response was lost.
     error: the exception that has killed the run, until the store has its end.
     progress, checkpoint: JSON text.
+    pending: the writes and jobs that commit with the run's completion.
+    over: the handler has ended, so nothing more can become pending.
+    unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     """
 
@@ -84,6 +88,9 @@ class Attempt:
     progress: str | None = None
     checkpoint: str | None = None
     unknown_after: float = 3600.0
+    pending: Pending = NOTHING
+    over: bool = False
+    unsure: bool = False
 
     def arguments(self) -> dict[str, Any]:
         """Returns the arguments by name. Raises NoRetry if the stored arguments are invalid."""

@@ -25,10 +25,13 @@ T = TypeVar("T")
 
 MOST_TRANSACTIONS = 20
 """The most transactions of sync handlers that a process has open, and the most of async ones."""
+WRITE_CONNECTIONS = 4
+"""The most connections for `ctx.write`: one for groups, and the others for single runs that have failed or waited in a group."""
 SHARE_SECONDS = 1.0
 """A request that has waited this long for the shared link opens its own, because the one before may wait for a user's lock."""
 IDLE_SECONDS = 10.0
 """The connections for transactions close after this time without one, because other workers may be waiting for theirs."""
+_ENGINES = ("engine", "async_engine", "write_engine")
 _GUARD = "rota.workers.transaction_guard"
 """This module imports SQLAlchemy, which takes a while. Many workers never need it."""
 
@@ -58,6 +61,11 @@ class Pools:
         engine = self.store.engine("handlers", self._size)
         import_module(_GUARD).watch(engine)
         return engine
+
+    @cached_property
+    def write_engine(self) -> sa.Engine:
+        """Groups of writes do not wait for the connections that long transactions of handlers keep."""
+        return self.store.engine("writes", WRITE_CONNECTIONS)
 
     @cached_property
     def async_engine(self) -> AsyncEngine:
@@ -113,7 +121,7 @@ class Pools:
     async def close_idle(self) -> None:
         """Closes the connections for transactions if none has been used for IDLE_SECONDS."""
         if self.used + IDLE_SECONDS < time.monotonic():
-            pools: list[Any] = [vars(self)[name].pool for name in ("engine", "async_engine") if name in vars(self)]
+            pools: list[Any] = [vars(self)[name].pool for name in _ENGINES if name in vars(self)]
             if not any(pool.checkedout() for pool in pools):
                 await self._close_engines()
 
@@ -121,8 +129,8 @@ class Pools:
         self.used = math.inf
         if "async_engine" in vars(self):
             await self.async_engine.dispose()
-        if "engine" in vars(self):
-            await asyncio.to_thread(self.engine.dispose)
+        for name in {"engine", "write_engine"} & vars(self).keys():
+            await asyncio.to_thread(vars(self)[name].dispose)
 
     async def close(self) -> None:
         await self._close_engines()

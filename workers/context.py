@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import threading
 import time
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -11,25 +12,31 @@ from numbers import Real
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_flags, quoted
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
 from rota.sched.client.plans import all_or_none
 from rota.sched.model.request import REASON_LIMIT, new_job
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
-from rota.workers import call_handler, results
+from rota.workers import call_handler, results, writes
+from rota.workers.judge_attempt import unsure
 from rota.workers.transaction import HandlerTransaction, check
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Unpack
 
+    import sqlalchemy as sa
+    from rota.sched.handlers.context import Parameters
     from rota.sched.member.heartbeat import Trust
     from rota.sched.model.job import Call, JobRef, NewJob
     from rota.sched.model.request import Options
     from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
+
+_RECORDING = threading.Lock()
+"""The threads of a handler take turns to add their writes."""
 
 
 class RunContext:
@@ -67,9 +74,48 @@ class RunContext:
         late = time.monotonic() > self._limit
         return self._attempt.cancelled or self._attempt.released or late or not self._trust.valid
 
-    def transaction(self, *, raw: bool = False) -> Any:
+    def write(self, statement: str | sa.Executable, parameters: Parameters = None) -> None:
+        if isinstance(statement, str):
+            self._record(writes.of_text(statement, parameters, self._pools.store.dialect))
+        else:
+            self._record(writes.of_statement(statement, parameters, self._pools.write_engine.dialect))
+
+    def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
+        self._record(writes.of_job(new_job(call, Once() if when is None else when, **options)))
+
+    def _record(self, more: writes.Pending) -> None:
+        attempt = self._attempt
+        if self._pools.forked:
+            raise Refused(f"a forked process cannot write for run {attempt.run.key}: pass the data to the handler")
+        with _RECORDING:
+            self._check_in_time()
+            if more:
+                attempt.pending = attempt.pending.add(more)
+        self._check_in_time()  # another thread may have taken the pending writes meanwhile
+
+    def _check_in_time(self) -> None:
+        attempt = self._attempt
+        if attempt.completed:
+            raise Refused(
+                f"run {attempt.run.key} was already completed by ctx.transaction(), so this write cannot commit with it: "
+                "write before or inside the block"
+            )
+        if attempt.over:
+            raise Refused(
+                f"the handler of run {attempt.run.key} has ended, so this write cannot commit with it: "
+                "let the handler wait for its threads and tasks"
+            )
+        for each in self._open:
+            each.open_guard()
+
+    def _refuse_if_pending(self, what: str, remedy: str) -> None:
+        if self._attempt.pending is not writes.NOTHING and not self._open:
+            raise Refused(f"{what} would be stored before the pending writes of run {self._attempt.run.key}: {remedy}")
+
+    def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
-        return HandlerTransaction(self._attempt, self._pools, self._open, raw=raw)
+        text = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
+        return HandlerTransaction(self._attempt, self._pools, self._open, raw=raw, checkpoint=text)
 
     def result(self, value: Any) -> None:
         results.check(self._attempt.handler.returns, value)
@@ -85,6 +131,7 @@ class RunContext:
 
     def _submission(self, job: NewJob) -> tuple[HandlerTransaction | Pools, Transaction[list[JobRef]]]:
         """The submit of a job, and what runs it."""
+        self._refuse_if_pending("the job", "use ctx.follow, which stores it together with them, or submit it first")
         via = next(iter(self._open), None) or self._pools
         return via, all_or_none(self._pools.store.submit([job], own_transaction=via is self._pools))
 
@@ -107,6 +154,9 @@ class RunContext:
 
     def _checkpoint(self, value: Any, run: Callable[..., Any]) -> Work[None]:
         text = results.checkpoint(value)
+        self._refuse_if_pending("the checkpoint", "use ctx.transaction(checkpoint=...), which commits both")
+        if self._attempt.unsure:
+            raise unsure(self._attempt)
         if not self._open:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
             end = self._attempt.end("checkpoint", result=text, waits=True)
             check(self._attempt, (yield run(self._pools.store.settle([end]))))

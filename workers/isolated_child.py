@@ -38,6 +38,7 @@ from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
 from rota.workers.failure_log import release
 from rota.workers.forks import separate_forks
+from rota.workers.group_commit import end_alone
 from rota.workers.judge_attempt import judge
 from rota.workers.worker_processes import begin_as_child
 
@@ -154,8 +155,11 @@ class _Child:
             value, error = origin.copy().run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
+        attempt.over, jitter = True, random.random()  # noqa: S311 - jitter
+        end = end_alone(
+            self._pools, attempt, judge(attempt, value, error, jitter, time.monotonic() - attempt.began), jitter
+        )
         attempt.report = None  # a thread that the handler left behind may still use the context
-        end = judge(attempt, value, error, random.random(), time.monotonic() - attempt.began)  # noqa: S311 - jitter
         release(error)
         attempt.result = None
         return end

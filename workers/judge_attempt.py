@@ -46,8 +46,10 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     """
     if attempt.completed:
         return _after_commit(attempt, value, error)
-    if error is None:
+    if error is None and not attempt.unsure:
         return success(attempt, value)
+    if error is None:
+        error = unsure(attempt)
     if isinstance(error, Superseded):
         return attempt.end("release")  # the store rejects this too, unless the handler raised Superseded for no reason
     if isinstance(error, Cancel):
@@ -58,6 +60,14 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     if isinstance(error, RetryAfter) and error.limit == "key" and not getattr(attempt.handler.limit, "key", None):
         error = _without_key(attempt, error)
     return _forgiven(attempt, error, _failure(attempt, error, random, elapsed), random)
+
+
+def unsure(attempt: Attempt) -> Unreachable:
+    """The error for an attempt that goes on after the answer to the commit of a checkpoint was lost."""
+    return Unreachable(
+        f"run {attempt.run.key} does not know whether its latest checkpoint was committed: let the error of that block leave the "
+        "handler, and the next attempt continues at the right place"
+    )
 
 
 def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:

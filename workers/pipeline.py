@@ -14,6 +14,7 @@ batch after the other. A task or a statement for each single run would cost most
 succeeded although its answer was lost, and this message may be the only one that the run has. So the store returns the current
 state of such a run, and `_explain` decides about the message.
 
+Ends with the writes of `ctx.write` take another way to the store (`write_lanes.py`).
 `message_upkeep.py` takes care of messages that stay here for long, and `breaker_reports.py` reports the faults of services.
 """
 
@@ -33,7 +34,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.broker import parked
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
-from rota.sched.member.lifecycle import Backoff, set_within
+from rota.sched.member.lifecycle import Backoff, set_within, until_first
 from rota.sched.model.attempts import Begins, End
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.run import entry
@@ -44,6 +45,8 @@ from rota.workers.breaker_reports import BreakerReports
 from rota.workers.judge_attempt import after_lost_commit, judge
 from rota.workers.message_upkeep import MessageUpkeep
 from rota.workers.messages import FairQueue, Messages
+from rota.workers.write_lanes import WriteLanes
+from rota.workers.writes import NOTHING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -57,6 +60,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, Standing
     from rota.sched.model.metrics import Refusal
     from rota.sched.store.protocol import AsyncLink, Store
+    from rota.workers.connection_pools import Pools
     from rota.workers.executor import Ended, Executor
 
 log = logging.getLogger(__name__)
@@ -84,6 +88,7 @@ class Pipeline:
     trust: Trust
     settings: Settings
     stats: Stats
+    pools: Pools
 
     def __post_init__(self) -> None:
         self._messages = Messages(self.consumer, self.publisher, self.stats)
@@ -102,6 +107,7 @@ class Pipeline:
         self._inbox = FairQueue()
         self.upkeep = MessageUpkeep(self._inbox, self._messages, self.running.values(), self.settings.longest_hold)
         self._breakers = BreakerReports(self.store, self.end_link, self.member)
+        self.writes = WriteLanes(self.pools, self._written, self._write_failed)
         self._wake = asyncio.Event()
         self._beginning = asyncio.Lock()
         """Locked from a begin until its runs are in `running`."""
@@ -140,6 +146,9 @@ class Pipeline:
 
     async def end_runs(self) -> None:
         """The second half: from ended handlers to acknowledged messages."""
+        await until_first(self._store_ends(), self.writes.run())
+
+    async def _store_ends(self) -> None:
         backoff = Backoff(0.1, 2.0)
         while True:
             await self._filled.wait()
@@ -253,27 +262,47 @@ class Pipeline:
         ended = [each for each in ended if not each[0].released]
         for attempt, value, error in ended:
             _average(self.run_seconds, attempt.delivered.queue, attempt.took)
+            attempt.over = True
             if isinstance(value, End):
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, random.random(), now - attempt.began)  # noqa: S311 - jitter
-            failure_log.log_attempt(attempt, end)
-            attempt.result = None
-            if end.kind == "dead" and not attempt.dropped:
-                attempt.error = error
-            elif error is not None:
-                failure_log.release(error)
-            if attempt.dropped:
-                self._count_refused(attempt, end)
-            else:
-                self._end(attempt, end)
+            self._pass_on(attempt, end, error)
         self.stats.observe("run", [now - attempt.began for attempt, _, _ in ended])
+
+    def _pass_on(self, attempt: Attempt, end: End, error: BaseException | None) -> None:
+        failure_log.log_attempt(attempt, end)
+        attempt.result = None
+        if end.kind == "dead" and not attempt.dropped:
+            attempt.error = error
+        elif error is not None:
+            failure_log.release(error)
+        if attempt.dropped:
+            self._count_refused(attempt, end)
+        elif attempt.pending is not NOTHING and end.kind == "succeeded":
+            self.writes.put(attempt, end)
+        else:
+            self._end(attempt, end)
+
+    def _written(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
+        """Settles the messages of runs whose ends have committed together with their writes."""
+        for attempt, end in batch:
+            self._record(attempt, end)
+        self._acknowledge(batch, refused)
+
+    def _write_failed(self, attempt: Attempt, error: BaseException) -> None:
+        """Ends an attempt as if its handler had raised the error of its writes."""
+        elapsed = time.monotonic() - attempt.began
+        self._pass_on(attempt, judge(attempt, None, error, random.random(), elapsed), error)  # noqa: S311 - jitter
 
     def _end(self, attempt: Attempt, end: End) -> None:
         """Passes on the end of an attempt. A run with limits waits for its retry in the store, so that it takes no slot."""
         later = end.kind in {"retry", "snooze"} and (attempt.run.limited or end.seconds > MAX_DELAY)
         self._outbox.append((attempt, end._replace(redispatch=True) if later else end))
         self._filled.set()
+        self._record(attempt, end)
+
+    def _record(self, attempt: Attempt, end: End) -> None:
         limit = attempt.handler.limit
         if limit is not None and (limit.breaker is not None or end.hold is not None):
             self._breakers.record(limit, end)
@@ -426,7 +455,7 @@ class Pipeline:
     @property
     def written(self) -> bool:
         """Whether all ends are stored."""
-        return not self._outbox
+        return not (self._outbox or self.writes.since)
 
     @property
     def idle(self) -> bool:

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 NOT_RETURNED: Any = object()
 """Stands for the return value of a handler that is still running."""
+COMMITTED_LIMIT = 60_000
+"""The size limit of a committed checkpoint in bytes. Its copy has to fit a TEXT column of MySQL."""
 _UNSTORABLE = "a NUL character or a lone surrogate, which the store cannot hold"
 
 
@@ -64,6 +66,18 @@ def _text(returns: Returns, value: Any) -> str:
     text = returns.dump(value)
     if "{" in text:
         checked_loads(text)
+    return text
+
+
+def committable(text: str | None) -> str:
+    """Returns the text of a checkpoint. Raises UsageError if `ctx.transaction` cannot commit it."""
+    if text is None or text == "null":
+        raise UsageError(
+            "the checkpoint of ctx.transaction is None, so the next attempt would start from the beginning: give a value that says "
+            "how far the run has come, or leave out `checkpoint` to complete the run"
+        )
+    if (size := len(text.encode())) > COMMITTED_LIMIT:
+        raise UsageError(f"the checkpoint has {size} bytes, the limit is {COMMITTED_LIMIT}: store the data in a table")
     return text
 
 

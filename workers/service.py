@@ -234,6 +234,7 @@ class Worker:
             trust=trust,
             settings=settings,
             stats=self._stats,
+            pools=self._pools,
         )
         heart = WorkerHeartbeat(
             store,

@@ -15,6 +15,7 @@ from rota.sched.scheduler.simulated import DEFAULTS
 from rota.sched.store.values import NewMember
 from rota.workers.attempt import Attempt, DeliveredRun
 from rota.workers.breaker_reports import Outcomes
+from rota.workers.group_commit import end_alone
 from rota.workers.judge_attempt import judge
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.app import App
     from rota.sched.model.attempts import Dispatch, End, Standing
     from rota.sched.store.protocol import WorkerLimits
+    from rota.workers.connection_pools import Pools
 
 
 class Trusted:
@@ -31,10 +33,10 @@ class Trusted:
 
 
 class SimulatedWorker:
-    """A worker of `app` that has joined the store of `client`. Without `limits`, it declares none."""
+    """A worker of `app` that has joined the store of `client`. Without `limits`, it declares none. `pools` commit its writes."""
 
-    def __init__(self, client: Client, app: App, *, limits: bool = True) -> None:
-        self._run, self._store = client.run, client.store
+    def __init__(self, client: Client, app: App, *, limits: bool = True, pools: Pools | None = None) -> None:
+        self._run, self._store, self._pools = client.run, client.store, pools
         self.app, self._limits = app, limits
         self.queues = sorted({handler.queue for handler in app.handlers.values()})
         self._declare(None)
@@ -77,11 +79,16 @@ class SimulatedWorker:
         return Attempt(delivered, run, handler, time.monotonic(), policy, checkpoint=run.checkpoint)
 
     def end(self, attempt: Attempt, value: Any, error: BaseException | None, *, defers: bool = False) -> End:
-        """Stores the end of an attempt whose handler has returned `value` or raised `error`.
+        """Stores the end of an attempt whose handler has returned `value` or raised `error`. Leaves its error in `attempt.error`.
 
         defers: the caller can deliver a message again later, as a broker does. Otherwise each retry waits in the store.
         """
-        end = judge(attempt, value, error, 0.5)._replace(redispatch=attempt.run.limited or not defers)
+        attempt.over, attempt.error = True, error
+        end = judge(attempt, value, error, 0.5)
+        if attempt.pending:
+            assert self._pools is not None
+            end = end_alone(self._pools, attempt, end, 0.5)
+        end = end._replace(redispatch=attempt.run.limited or not defers)
         if self._limits and (limit := attempt.handler.limit) is not None:
             self._outcomes.record(limit, end)
             for change in self._outcomes.changes():

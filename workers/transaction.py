@@ -6,12 +6,17 @@ import asyncio
 import threading
 import time
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
+from rota.sched.client.plans import all_or_none
 from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.store.user_writes import execute
 from rota.workers.forks import end_fork
-from rota.workers.judge_attempt import success
+from rota.workers.judge_attempt import success, unsure
+from rota.workers.results import committable
+from rota.workers.writes import NOTHING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -29,14 +34,25 @@ T = TypeVar("T")
 class HandlerTransaction:
     """A database transaction of a handler. Its last statement completes the run, if the attempt's fence is still valid.
 
+    With a `checkpoint` (JSON text), that statement stores it instead, and the run goes on.
+
     `with` and `async with` run the same steps, `_open` and `_close`. While it is open, it is the only entry of `open_`.
     """
 
-    def __init__(self, attempt: Attempt, pools: Pools, open_: list[HandlerTransaction], *, raw: bool) -> None:
+    def __init__(
+        self,
+        attempt: Attempt,
+        pools: Pools,
+        open_: list[HandlerTransaction],
+        *,
+        raw: bool,
+        checkpoint: str | None = None,
+    ) -> None:
         self._attempt = attempt
         self._pools = pools
         self._open_ones = open_
         self._raw = raw
+        self._checkpoint = checkpoint
         self._async = False
         self._connection: Any = None
         self._guard: Guard | None = None
@@ -83,7 +99,7 @@ class HandlerTransaction:
             )
         self._refuse_if_forked()
         with self._lock:
-            self._open_guard().before_submit()
+            self.open_guard().before_submit()
             return self._pools.store.drive(self._connection, txn)
 
     async def arun(self, txn: Transaction[T]) -> T:
@@ -92,10 +108,11 @@ class HandlerTransaction:
             return self.run(txn)
         self._refuse_if_forked()
         async with self._turn:
-            await self._in_sync(lambda _: self._open_guard().before_submit())
+            await self._in_sync(lambda _: self.open_guard().before_submit())
             return await self._pools.store.adrive(self._connection, txn)
 
-    def _open_guard(self) -> Guard:
+    def open_guard(self) -> Guard:
+        """Raises Refused unless the handler is inside the block."""
         if self._guard is None:
             raise Refused(
                 f"run {self._attempt.run.key}: another thread or task is entering or leaving ctx.transaction(), so this write can be "
@@ -117,6 +134,8 @@ class HandlerTransaction:
             )
         if attempt.completed:
             raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: use only one")
+        if attempt.unsure:
+            raise unsure(attempt)
         self._open_ones.append(self)
         try:
             self._check_alone()
@@ -127,9 +146,26 @@ class HandlerTransaction:
         except BaseException:
             self._open_ones.remove(self)
             raise
-        self._before = attempt.result, attempt.checkpoint
+        self._before = attempt.result, attempt.checkpoint, attempt.pending
+        try:
+            yield from self._write_pending()
+        except BaseException as error:
+            yield from self._close(error)
+            raise
         sync = self._connection.sync_connection if self._async else self._connection
         return sync.connection.driver_connection if self._raw else self._connection
+
+    def _write_pending(self) -> Work[None]:
+        """Executes the writes of `ctx.write`, and stores the jobs of `ctx.follow`."""
+        store, pending, self._attempt.pending = self._pools.store, self._attempt.pending, NOTHING
+        for write in pending.writes:
+            yield self._in_sync(partial(execute, write=write))
+        if pending.jobs:
+            yield self._drive(all_or_none(store.submit(pending.jobs, own_transaction=False)))
+
+    def _drive(self, txn: Transaction[Any]) -> Any:
+        store = self._pools.store
+        return (store.adrive if self._async else store.drive)(self._connection, txn)
 
     def _check_alone(self) -> None:
         if len(self._open_ones) > 1:
@@ -154,21 +190,39 @@ class HandlerTransaction:
 
     def _complete(self) -> Work[None]:
         attempt, store, self._guard = self._attempt, self._pools.store, None
-        attempt.kept = attempt.result is not None
-        end = store.settle([success(attempt)._replace(waits=True)])
-        check(attempt, (yield (store.adrive if self._async else store.drive)(self._connection, end)))
+        yield from self._write_pending()
+        if self._checkpoint is None:
+            attempt.kept = attempt.result is not None
+            end = store.settle([success(attempt)._replace(waits=True)])
+        else:
+            if attempt.checkpoint is self._before[1]:  # the block has not called `ctx.checkpoint`
+                attempt.checkpoint = self._checkpoint
+            end = store.commit_checkpoint(attempt.end("checkpoint", result=committable(attempt.checkpoint), waits=True))
+        check(attempt, (yield self._drive(end)))
 
     def _end(self, guard: Guard, error: BaseException | None) -> Work[None]:
         attempt, self._guard = self._attempt, None
-        attempt.committing = error is None
+        last, committed = self._checkpoint is None, False
+        attempt.committing = last and error is None
         try:
             yield self._in_sync(lambda _: guard.end(error))
-            attempt.completed = attempt.completed or error is None
+            committed = error is None
+            attempt.completed = attempt.completed or (last and committed)
+        except BaseException as raised:
+            attempt.unsure = not last and error is None and not self._was_rejected(raised)
+            raise
         finally:
             self._open_ones.remove(self)
             self._pools.used = time.monotonic()
-            if not attempt.completed:
-                attempt.result, attempt.checkpoint = self._before
+            if not (committed or attempt.completed):
+                attempt.result, attempt.checkpoint, attempt.pending = self._before
+
+    def _was_rejected(self, error: BaseException) -> bool:
+        """Whether the database has answered a commit with this error, so that it has certainly rolled back."""
+        broken = any(
+            kind.__name__ == "IntegrityError" for kind in type(error).__mro__
+        )  # of SQLAlchemy or of any driver
+        return broken or self._pools.store.is_contention(error)
 
     def _in_sync(self, call: Callable[[Any], Any]) -> Any:
         """Calls a function with the synchronous side of the connection."""
@@ -192,5 +246,10 @@ def _checking_out() -> Iterator[None]:
 def check(attempt: Attempt, refused: dict[RunKey, Standing]) -> None:
     """Raises Superseded if the store has rejected a write of an attempt."""
     if refused:
-        run, attempt.superseded = attempt.run, True
-        raise Superseded(f"run {run.key} was taken from attempt {run.attempt} (fence {run.fence})")
+        raise superseded(attempt)
+
+
+def superseded(attempt: Attempt) -> Superseded:
+    """Notes that the store has rejected a write of an attempt, and returns the error."""
+    run, attempt.superseded = attempt.run, True
+    return Superseded(f"run {run.key} was taken from attempt {run.attempt} (fence {run.fence})")

@@ -75,7 +75,7 @@ class Ran:
 
     at: the sandbox's time when it began.
     outcome: `succeeded`, `retry`, `snooze`, `dead` or `cancelled`, or `lost` if the worker was killed.
-    error: the exception that the handler raised.
+    error: the exception that the handler or one of its writes raised.
     """
 
     handler: str
@@ -142,7 +142,7 @@ class Sandbox:
         self._loop = asyncio.Runner()
         self._duties = SimulatedScheduler(self.client)
         self._scheduler = self._duties.member
-        self._worker = SimulatedWorker(self.client, app, limits=limits)
+        self._worker = SimulatedWorker(self.client, app, limits=limits, pools=self._pools)
         self._kept_at = self.now
         self._faults: list[Fault] = []
         self._hooks = AsyncExitStack()
@@ -247,7 +247,7 @@ class Sandbox:
         if fault == "killed":
             end = self._lose_worker(judge(attempt, value, error, 0.5))
         else:
-            end = self._worker.end(attempt, value, error)
+            end, error = self._worker.end(attempt, value, error), attempt.error
         if end.kind == "dead":
             failure_log.log_death(attempt, end, error)
         self.runs.append(self._ran(attempt.run, at, "succeeded" if end.kind == "completed" else end.kind, end, error))
@@ -279,7 +279,7 @@ class Sandbox:
         """The worker is gone, and another one takes its place."""
         self._worker.leave()
         self._duties.sweep()
-        self._worker = SimulatedWorker(self.client, self.app, limits=self._limits)
+        self._worker = SimulatedWorker(self.client, self.app, limits=self._limits, pools=self._pools)
         return end if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 
     def _ran(self, begun: Begun, at: datetime, outcome: str, end: End, error: BaseException | None) -> Ran:

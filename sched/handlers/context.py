@@ -8,6 +8,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
     from datetime import datetime
     from typing import Unpack
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import When
     from sqlalchemy.ext.asyncio import AsyncConnection
 
+    Parameters = Mapping[str, Any] | Sequence[Mapping[str, Any]] | None
 
 S_co = TypeVar("S_co", covariant=True)
 A_co = TypeVar("A_co", covariant=True)
@@ -32,8 +34,7 @@ class Context(Protocol):
 
         @app.handler
         def charge(ctx: Context, order_id: int) -> None:
-            with ctx.transaction() as connection:
-                connection.execute(text("insert into charge (order_id) values (:id)"), {"id": order_id})
+            ctx.write("insert into charge (order_id) values (:id)", {"id": order_id})
 
     This handler commits the insert together with the run's completion, so it charges each order once.
     """
@@ -92,13 +93,36 @@ class Context(Protocol):
         Check this regularly in long sync handlers. Async handlers are cancelled instead.
         """
 
-    @overload
-    def transaction(self, *, raw: Literal[False] = False) -> BothTransaction[sa.Connection, AsyncConnection]: ...
+    def write(self, statement: str | sa.Executable, parameters: Parameters = None) -> None:
+        """Records a write that commits together with the run's completion, after the handler has returned.
+
+        The call is the same in `def` and `async def`. If the handler raises or a statement fails, none of the run's writes take effect.
+        The writes of many runs share a transaction, which makes this much faster than `transaction`.
+
+        Args:
+            statement: one INSERT, UPDATE, DELETE, MERGE or REPLACE, as SQL text with `:names` or as a statement of SQLAlchemy.
+            parameters: the values by name. A list of dicts makes one write for each.
+
+        Raises:
+            UsageError: it is another statement, a value is missing, or the run would have more than 1,000 writes or 1 MB.
+            Refused: the run is already completed, or its handler has ended.
+        """
+
+    def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
+        """Records a job that is stored together with the run's completion and its writes. It counts as one write.
+
+        Takes the same arguments as `submit`. The call is the same in `def` and `async def`.
+        """
+
     @overload
     def transaction(
-        self, *, raw: Literal[True]
+        self, *, raw: Literal[False] = False, checkpoint: Any = ...
+    ) -> BothTransaction[sa.Connection, AsyncConnection]: ...
+    @overload
+    def transaction(
+        self, *, raw: Literal[True], checkpoint: Any = ...
     ) -> BothTransaction[psycopg.Connection[Any], psycopg.AsyncConnection[Any]]: ...
-    def transaction(self, *, raw: bool = False) -> Any:
+    def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         """Opens a database transaction that commits the handler's writes together with the run's completion.
 
         Use `with` in a sync handler and `async with` in an async one. Only the end of the block commits. If the block raises,
@@ -106,6 +130,8 @@ class Context(Protocol):
 
         Args:
             raw: return a psycopg connection instead of an SQLAlchemy connection.
+            checkpoint: commit the block together with this JSON value, and let the run go on. Later attempts find the value in
+                `last_checkpoint`, also after a redrive. It can have 60 kB, and cannot be None.
 
         Raises:
             Superseded: the run was taken from this attempt, so nothing was committed.
@@ -123,6 +149,7 @@ class Context(Protocol):
         """Submits a job from a sync handler. Inside `ctx.transaction()`, the job is stored only if that transaction commits.
 
         Takes the same arguments as `Client.submit`, except `connection`. Raises UsageError inside `async with ctx.transaction()`.
+        Raises Refused if writes are pending outside a transaction: use `follow` then.
         """
 
     async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
@@ -140,7 +167,7 @@ class Context(Protocol):
         """Stores a JSON value of at most 64 kB for later attempts, which read it from `last_checkpoint`. For sync handlers.
 
         The checkpoint survives the death of the worker. Raises Superseded if the run was taken from this attempt.
-        Inside `ctx.transaction()`, a rollback undoes the checkpoint.
+        Inside `ctx.transaction()`, a rollback undoes the checkpoint. Outside it, raises Refused if writes are pending.
         """
 
     async def acheckpoint(self, value: Any) -> None:

@@ -88,6 +88,12 @@ class Begins(NamedTuple):
 NO_RESULT = "null"
 """The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
 
+COMMITTED = "committed checkpoints"
+"""The scope under which stores keep a copy of each run's latest committed checkpoint, among the keys. No sender has it.
+
+A dead run has no checkpoint. A worker finds the copy when it begins a redriven run, whichever version has buried and redriven it.
+"""
+
 EndKind = Literal[
     "succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed", "pardon"
 ]

@@ -5,10 +5,11 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from rota.sched.base.errors import UsageError
 from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.sched.store.user_writes import execute_each
 from rota.sched.store.values import Event, EventView
 
 if TYPE_CHECKING:
@@ -16,12 +17,15 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     import sqlalchemy as sa
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End, Standing
     from rota.sched.model.held import HeldRun
+    from rota.sched.store.user_writes import Patience, Write
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
 
-_NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction() and `connection`, or use an SQL store"
+_NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction(), ctx.write and `connection`, or use an SQL store"
 
 
 class Notifications(Protocol):
@@ -104,7 +108,10 @@ class Events(Protocol):
 
 
 class SqlConnections(Protocol):
-    """Transactions that the store shares with the user's code: `ctx.transaction()` and `submit(connection=...)`."""
+    """Transactions that the store shares with the user's code: `ctx.transaction()`, `ctx.write` and `submit(connection=...)`."""
+
+    dialect: str = ""
+    """SQLAlchemy's name of the database. It decides what counts as quoted in the SQL text of `ctx.write`."""
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
         """A pool of `size` connections for the transactions of handlers."""
@@ -144,6 +151,23 @@ class SqlConnections(Protocol):
     async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         """The asyncio twin of `drive`."""
         raise UsageError(_NO_SQL)
+
+    def commit_checkpoint(self, end: End) -> Transaction[dict[RunKey, Standing]]:
+        """Like `settle` for one end of the kind `checkpoint`. `begin` also returns this checkpoint after a redrive."""
+        raise UsageError("this store cannot keep a checkpoint through a redrive: leave out `checkpoint`")
+
+    def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
+        """Settles ends as the first step of the transaction on `connection`, and sets the time limits of the writes that follow."""
+        settle: Transaction[dict[RunKey, Standing]] = cast("Any", self).settle(ends)
+        return self.drive(connection, settle)
+
+    def execute_writes(self, connection: sa.Connection, writes: Sequence[Write]) -> None:
+        """Executes the statements of `ctx.write` in order. Raises WriteFailed."""
+        execute_each(connection, writes)
+
+    def is_contention(self, error: BaseException) -> bool:
+        """Whether a statement has failed because another transaction was in the way, so that it may succeed later."""
+        return False
 
     def outages(
         self, connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None

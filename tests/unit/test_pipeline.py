@@ -53,6 +53,7 @@ class Bench:
             trust=self.trust,
             settings=Settings(concurrency=4),
             stats=self.stats,
+            pools=None,
         )
 
     async def begin(self, answer):

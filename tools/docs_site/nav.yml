@@ -12,6 +12,7 @@ nav:
           - docs/guides/limits.md
           - docs/guides/breakers.md
           - docs/guides/effects-once.md
+          - docs/guides/writes.md
           - docs/guides/long-jobs.md
           - docs/guides/hooks.md
           - docs/guides/django.md

@@ -12,6 +12,7 @@ from rota.sched.base.errors import StoreFault, Unreachable, UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
 from rota.sched.store.base import BaseStore
+from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.link import (
@@ -47,15 +48,20 @@ from rota.sched.store.postgres.upkeep.sweep import Sweep
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from contextlib import AbstractContextManager
 
     import sqlalchemy as sa
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End, Standing
     from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
+    from rota.sched.store.user_writes import Patience, Write
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
 
+_CONTENDED = (errors.LockNotAvailable, errors.DeadlockDetected, errors.SerializationFailure)
 _NO_DAY = "history had no table for today, because no scheduler has run for more than a week: try again"
 
 
@@ -85,6 +91,8 @@ class PostgresStore(
 
     Each base class is one part, in a file of its own. No part inherits from another: `jobs/shared.py` lists the calls between them.
     """
+
+    dialect = "postgresql"
 
     def __init__(self, url: str) -> None:
         self.schedulers = {}
@@ -186,6 +194,28 @@ class PostgresStore(
         except errors.CheckViolation as error:
             self._add_day(error, error)
             raise Unreachable(_NO_DAY) from error
+
+    def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
+        """Settles the ends of a group, and sets the time limits of its writes (see `user_writes.py`)."""
+        from rota.sched.store.postgres.connections import user_writes  # noqa: PLC0415 - it imports sqlalchemy, as above
+
+        driver: Any = connection.connection.driver_connection
+        driver.execute(user_writes.before_completion(patience), prepare=False)
+        refused = self.drive(connection, self.settle(ends))
+        driver.execute(user_writes.before_writes(patience), prepare=False)
+        return refused
+
+    @staticmethod
+    def execute_writes(connection: sa.Connection, writes: Sequence[Write]) -> None:
+        """Executes the statements of `ctx.write` in order. Raises WriteFailed."""
+        from rota.sched.store.postgres.connections import user_writes  # noqa: PLC0415 - as above
+
+        user_writes.execute_all(connection, writes)
+
+    @staticmethod
+    def is_contention(error: BaseException) -> bool:
+        """Whether another transaction was in the way."""
+        return any(isinstance(cause, _CONTENDED) for cause in causes(error))
 
     @staticmethod
     def outages(

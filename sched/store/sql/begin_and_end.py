@@ -8,6 +8,7 @@ import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Begins, End, Standing
 from rota.sched.model.run import Run, pause_without_handler, shifted, unknown_to_worker, with_limits
+from rota.sched.store.sql import checkpoints
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.replaced import without_replaced
@@ -44,7 +45,7 @@ class BeginAndEnd(Base):
             elif handlers is not None and run.handler not in handlers and run.idle:
                 unknown.append((run, dispatch))
             elif run.may_begin(dispatch, now):
-                ready.append(run)
+                ready.append((yield from checkpoints.restored(run)))
         fences = (yield from self.numbers(len(ready))) if ready else []
         begun = [run.begun(member, fence, now) for run, fence in zip(ready, fences, strict=True)]
         missing = yield from self._lack(
@@ -78,6 +79,15 @@ class BeginAndEnd(Base):
     def settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         """Stores the ends and the progress of attempts. Returns only the refused ones, with the current state of their runs."""
         return (yield from self._settle(ends))
+
+    @transaction()
+    def commit_checkpoint(self, end: End) -> Steps[dict[RunKey, Standing]]:
+        """Like `settle` for one checkpoint, which also outlasts a redrive. A new one shows that the run is no poison."""
+        refused = yield from self._settle([end])
+        if not refused and (yield from checkpoints.keep(end.key, str(end.result))):
+            runs = yield from self.runs_of([end.key])
+            yield from self.write(run._replace(losses=0) for run in runs.values() if run.losses)
+        return refused
 
     def _settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         keys, refused = {end.key for end in ends}, []

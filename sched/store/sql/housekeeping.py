@@ -8,6 +8,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import count_text
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.model.run import shifted
+from rota.sched.store.sql import checkpoints
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import Delete, portions
@@ -55,6 +56,7 @@ class Housekeeping(Base):
         if gone := [(job_id, tick) for job_id, tick in (yield Query(old))]:
             yield from self.forget(gone)
         yield from _forget_keys(now)
+        yield from checkpoints.forget()
         yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
         yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
         return len(gone)

@@ -226,6 +226,11 @@ def is_outage(error: exc.DBAPIError) -> bool:
     return error.connection_invalidated or (_collided(error) and not isinstance(error, exc.IntegrityError))
 
 
+def is_contention(error: BaseException) -> bool:
+    """Whether a statement of a handler has failed because another transaction was in the way."""
+    return isinstance(error, exc.DBAPIError) and (_locked(error) or _code(error) in _COLLISIONS)
+
+
 def _collided(error: exc.DBAPIError) -> bool:
     """Whether another transaction was in the way. An integrity error means that it has just stored the same row."""
     return isinstance(error, exc.IntegrityError) or _locked(error) or _code(error) in _COLLISIONS

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import contextmanager
+import math
+from contextlib import closing, contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -31,7 +32,17 @@ from rota.sched.store.sql.handlers import Handlers
 from rota.sched.store.sql.held import HeldRuns
 from rota.sched.store.sql.housekeeping import Housekeeping
 from rota.sched.store.sql.limits import Limits
-from rota.sched.store.sql.link import READS, AsyncLink, Link, drive, is_outage, note_writers, translate, translated
+from rota.sched.store.sql.link import (
+    READS,
+    AsyncLink,
+    Link,
+    drive,
+    is_contention,
+    is_outage,
+    note_writers,
+    translate,
+    translated,
+)
 from rota.sched.store.sql.members import Members
 from rota.sched.store.sql.migrate import creation_sql, upgrade
 from rota.sched.store.sql.overdue import Overdue
@@ -44,11 +55,14 @@ from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
     from contextlib import AbstractContextManager
 
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End, Standing
     from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
+    from rota.sched.store.user_writes import Patience
     from sqlalchemy.ext.asyncio import AsyncEngine
 
 T = TypeVar("T")
@@ -257,6 +271,22 @@ class SqlStore(
     async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
         """The asyncio twin of `drive`."""
         return await connection.run_sync(self.drive, txn)
+
+    def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
+        """Settles the ends of a group, and limits how long its writes wait for a row, or for a table in MariaDB and MySQL."""
+        if self.dialect in {"mysql", "mariadb"}:  # they count in whole seconds
+            with closing(
+                connection.connection.cursor()
+            ) as cursor:  # for SQL text, the seal would discard the connection
+                cursor.execute(
+                    "set innodb_lock_wait_timeout = %s, lock_wait_timeout = %s", [math.ceil(patience.lock)] * 2
+                )
+        return self.drive(connection, self.settle(ends))
+
+    @staticmethod
+    def is_contention(error: BaseException) -> bool:
+        """Whether another transaction was in the way."""
+        return is_contention(error)
 
     @staticmethod
     @contextmanager

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey
-from rota.sched.model.attempts import NO_RESULT, Begins, Begun, End, Standing
+from rota.sched.model.attempts import COMMITTED, NO_RESULT, Begins, Begun, End, Standing
+from rota.sched.model.declared_schedules import FOR_EVER
 from rota.sched.model.limits import JOB
 from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
@@ -54,6 +55,17 @@ A row that no transaction has locked has no `xmax`. It skips the lookup, which w
 the instant between that check and the write does hold up the batch, at most until the statement times out and is repeated.
 """
 
+_COMMITTED = f"""select k.request from rota.key k
+    where k.scope = '{COMMITTED}' and k.key = r.job_id::text || '@' || {tick("r.scheduled_for")}"""
+COPY_CHECKPOINT = f"""
+with x as (
+  insert into rota.key as k (scope, key, job_id, request, until) values ('{COMMITTED}', %(key)s, %(id)s, %(text)s, '{FOR_EVER}')
+  on conflict (scope, key) do update set request = excluded.request where k.request <> excluded.request
+  returning job_id as id, %(tick)s::timestamptz as tick
+)
+update rota.run r set losses = 0 from x where {SAME_RUN} and r.losses > 0
+"""
+
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
@@ -70,7 +82,8 @@ took as (
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
     extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
-    r.policy::text, r.checkpoint::text, r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
+    r.policy::text, coalesce(r.checkpoint::text, case when r.lineage is not null then ({_COMMITTED}) end),
+    r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null, r.errors -> -1 ->> 'unknown_at'
 )
 select me.id, took.* from me left join took on true
@@ -266,6 +279,16 @@ class BeginAndEnd:
     def settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
         return (yield from _settle(ends))
+
+    @transaction(pinned=True)
+    def commit_checkpoint(self, end: End) -> Steps[dict[RunKey, Standing]]:
+        """Like `settle` for one checkpoint, which also outlasts a redrive. A new one shows that the run is no poison."""
+        if not (refused := (yield from _settle([end]))):
+            yield Query(
+                COPY_CHECKPOINT,
+                {"key": str(end.key), "id": end.key.job_id, "tick": end.key.scheduled_for, "text": end.result},
+            )
+        return refused
 
     @transaction(pinned=True, generic=True, single=True, again=True)
     def compare(

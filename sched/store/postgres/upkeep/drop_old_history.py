@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from psycopg import errors
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
+from rota.sched.model.attempts import COMMITTED
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
@@ -38,6 +39,12 @@ with old as materialized (
 kept as (update rota.key set until = clock_timestamp() where ctid = any(array(select place from old where needed))),
 gone as (delete from rota.key where ctid = any(array(select place from old where not needed)))
 select 1 from old
+"""
+
+_SAME_TICK = f"""job_id = k.job_id and k.key = job_id::text || '@' || {tick("scheduled_for")}"""
+FORGET_CHECKPOINTS = f"""
+delete from rota.key k where scope = '{COMMITTED}'
+  and not exists (select from rota.run where {_SAME_TICK}) and not exists (select from rota.dead where {_SAME_TICK})
 """
 
 STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"
@@ -94,7 +101,8 @@ def _drop_unread(day: str) -> Steps[str | None]:
 
 @transaction()
 def _forget() -> Steps[int]:
-    """Deletes old members and a batch of expired keys. Returns the number of keys that it has looked at."""
+    """Deletes old members, old checkpoints and a batch of expired keys. Returns the number of keys that it has looked at."""
+    yield Query(FORGET_CHECKPOINTS)
     yield Query(FORGET_MEMBERS)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
 

@@ -1,0 +1,144 @@
+"""Completes a group of runs, and executes their writes, on a connection that has the user's settings.
+
+Statements in SQL text go to libpq's pipeline directly. psycopg's own pipeline makes a system call for each statement, and does not say
+which one has failed. They are unnamed prepared statements, so a pooler needs to know nothing about them.
+"""
+
+from __future__ import annotations
+
+import selectors
+from itertools import groupby
+from typing import TYPE_CHECKING, Any
+
+import psycopg
+import sqlalchemy as sa
+from psycopg import errors
+from psycopg.adapt import PyFormat, Transformer
+from psycopg.pq import ExecStatus
+from rota.sched.model.sql_text import SqlText
+from rota.sched.store.postgres.connections.session import IDLE_SECONDS
+from rota.sched.store.user_writes import WriteFailed, execute_each
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from psycopg.pq.abc import PGconn, PGresult
+    from rota.sched.store.user_writes import Patience, Write
+
+TURN = 0x726F_7461_7772_6974
+"""The advisory lock of groups that take turns: `rotawrit` in ASCII."""
+_OWN = {
+    **dict.fromkeys(("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan", "jit"), "off"),
+    "plan_cache_mode": "force_generic_plan",
+}
+"""The settings for the completion, as on Rota's own connections."""
+_TO_USERS = "; ".join(f"set local {name} to default" for name in _OWN)
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+
+
+def before_completion(patience: Patience) -> str:
+    """The statements that begin a group. Postgres ends the transaction of a frozen worker, whose runs no sweep could lock."""
+    settings = [f"set local {name} = {value}" for name, value in _OWN.items()]
+    settings.append(f"set local idle_in_transaction_session_timeout = {IDLE_SECONDS * 1000}")
+    if patience.turn is not None:
+        settings += [f"set local lock_timeout = {patience.turn * 1000:.0f}", f"select pg_advisory_xact_lock({TURN})"]
+    return "; ".join(settings)
+
+
+def before_writes(patience: Patience) -> str:
+    """The statements that give the writes the user's settings, except for the time limits."""
+    settings = f"{_TO_USERS}; set local lock_timeout = {patience.lock * 1000:.0f}"
+    if patience.statement is None:
+        return settings
+    limit = f"{patience.statement * 1000:.0f} ms"
+    return f"""{settings}; select set_config('statement_timeout', '{limit}', true)
+        where current_setting('statement_timeout')::interval not between '1 ms' and '{limit}'"""
+
+
+def execute_all(connection: sa.Connection, writes: Sequence[Write]) -> None:
+    """Executes writes in order, with few round trips. Raises WriteFailed."""
+    first = 0
+    for kind, neighbours in groupby(writes, _kind):
+        some = list(neighbours)
+        if kind is SqlText:
+            _pipeline(connection, some, first)
+        elif kind is None or len(some) == 1:
+            execute_each(connection, some, first)
+        else:
+            try:
+                connection.execute(some[0].statement, [write.values for write in some]).close()
+            except Exception as error:
+                raise WriteFailed(None) from error
+        first += len(some)
+
+
+def _kind(write: Write) -> object:
+    """Neighbours of the same kind are sent together. SQLAlchemy would merge inserts that return rows into one statement."""
+    if isinstance(write.statement, SqlText):
+        return SqlText
+    alone = write.variables is not None or not write.values or getattr(write.statement, "exported_columns", None)
+    return None if alone else (id(write.statement), *write.values)
+
+
+def _pipeline(connection: sa.Connection, writes: Sequence[Write], first: int) -> None:
+    driver: Any = connection.connection.driver_connection
+    adapt, bound = Transformer(driver), []
+    for position, (statement, values, _) in enumerate(writes, first):
+        try:
+            dumped = adapt.dump_sequence(values, [PyFormat.AUTO] * len(values))
+        except Exception as error:  # noqa: BLE001 - a user's adapter may raise anything
+            raise WriteFailed(position) from _wrapped(error, statement)
+        bound.append((statement, adapt.types, adapt.formats, dumped))
+    try:
+        failed = _exchange(driver.pgconn, bound)
+    except BaseException as error:
+        connection.invalidate()  # it is still in pipeline mode
+        if isinstance(error, Exception):
+            raise WriteFailed(None) from error
+        raise
+    if failed is not None:
+        index, result = failed
+        raise WriteFailed(first + index) from _wrapped(errors.error_from_result(result), writes[index].statement)
+
+
+def _exchange(server: PGconn, bound: Sequence[tuple[SqlText, Any, Any, Any]]) -> tuple[int, PGresult] | None:
+    """Sends statements with their types, formats and values. Returns the index and the result of the one that has failed."""
+    server.enter_pipeline_mode()
+    asked, prepared, failed = [], None, None
+    for index, (statement, types, formats, values) in enumerate(bound):
+        if prepared != (statement, types):
+            prepared = statement, types
+            server.send_prepare(b"", statement.for_driver("numeric_dollar").encode(), types)
+            asked.append(index)
+        server.send_query_prepared(b"", values, formats)
+        asked.append(index)
+    server.pipeline_sync()
+    for number, result in enumerate(_results(server)):
+        if result.status == ExecStatus.FATAL_ERROR and failed is None:
+            failed = asked[min(number, len(asked) - 1)], result
+    server.exit_pipeline_mode()
+    return failed
+
+
+def _results(server: PGconn) -> Iterator[PGresult]:
+    with _Selector() as selector:
+        selector.register(server.socket, selectors.EVENT_READ)
+        while True:
+            selector.modify(server.socket, selectors.EVENT_READ | (selectors.EVENT_WRITE if server.flush() else 0))
+            while not server.is_busy():
+                if (result := server.get_result()) is None:  # it ends the results of one statement
+                    if server.status == psycopg.pq.ConnStatus.BAD:
+                        raise psycopg.OperationalError("the server has closed the connection")
+                elif result.status == ExecStatus.PIPELINE_SYNC:
+                    return
+                else:
+                    yield result
+            selector.select()
+            server.consume_input()
+
+
+def _wrapped(error: Exception, statement: SqlText) -> BaseException:
+    """The error as SQLAlchemy raises it in `ctx.transaction()`, so that a retry policy treats both alike."""
+    wrapped: BaseException = sa.exc.DBAPIError.instance(statement.text, None, error, psycopg.Error)
+    wrapped.__cause__ = error
+    return wrapped

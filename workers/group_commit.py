@@ -1,0 +1,123 @@
+"""One transaction that completes a group of runs, and executes their writes (rule 12 of docs/explanation/protocol.md).
+
+It completes the runs first, under their fences, and executes only the writes of those whose fence was valid. So a group can be repeated
+after any error, even if the answer to its commit was lost. The code blocks. `write_lanes.py` forms the groups of a worker.
+"""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_right
+from itertools import accumulate
+from typing import TYPE_CHECKING, NamedTuple
+
+from rota.sched.base.errors import Unreachable
+from rota.sched.client.plans import all_or_none
+from rota.sched.store.user_writes import Patience, WriteFailed
+from rota.workers.judge_attempt import judge
+from rota.workers.transaction import superseded
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    import sqlalchemy as sa
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End, Standing
+    from rota.sched.store.protocol import Store
+    from rota.workers.attempt import Attempt
+    from rota.workers.connection_pools import Pools
+
+    Group = Sequence[tuple[Attempt, End]]
+
+WAIT_SECONDS = 30.0
+"""An attempt fails if its writes have waited this long for a lock, or for the store."""
+LOCK_SECONDS = 0.1, 2.0
+"""The first and the longest wait of a single run for a lock. In between, it lets other runs use its connection."""
+
+
+class Failure(NamedTuple):
+    """Why a group has not committed, as far as the worker knows.
+
+    suspect: the position of the run whose statement has failed, if that is known.
+    contended: another transaction was in the way.
+    away: the store could not be reached, and no statement was the cause. The commit may have happened.
+    """
+
+    error: BaseException
+    suspect: int | None = None
+    contended: bool = False
+    away: bool = False
+
+
+def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, Standing] | Failure:
+    """Commits a group. Returns the runs whose end the store has rejected, with their current state."""
+    store, accepted = pools.store, list[int]()
+    try:
+        with pools.write_engine.connect() as connection:
+            connection.begin()
+            with store.seal(connection):
+                refused = store.complete(connection, [end for _, end in group], patience)
+                accepted += [n for n, (_, end) in enumerate(group) if end.key not in refused]
+                _execute(store, connection, [group[n][0] for n in accepted])
+            connection.commit()
+    except WriteFailed as failed:
+        ends = list(accumulate(len(group[n][0].pending.writes) for n in accepted))
+        suspect = None if failed.position is None else accepted[bisect_right(ends, failed.position)]
+        return _failure(store, failed.__cause__ or failed)._replace(suspect=suspect, away=False)
+    except BaseException as error:  # noqa: BLE001 - SQLAlchemy calls functions of the user, which may raise anything
+        return _failure(store, error)
+    finally:
+        pools.used = time.monotonic()
+    return refused
+
+
+def _execute(store: Store, connection: sa.Connection, attempts: Sequence[Attempt]) -> None:
+    store.execute_writes(connection, [write for attempt in attempts for write in attempt.pending.writes])
+    if jobs := [job for attempt in attempts for job in attempt.pending.jobs]:
+        store.drive(connection, all_or_none(store.submit(jobs, own_transaction=False)))
+
+
+def _failure(store: Store, error: BaseException) -> Failure:
+    if store.is_contention(error):
+        return Failure(error, contended=True)
+    try:
+        with store.outages():
+            raise error  # noqa: TRY301 - `outages` examines it
+    except Unreachable as outage:
+        return Failure(outage, away=True)
+    except BaseException:  # noqa: BLE001 - it is `error`
+        return Failure(error)
+
+
+def lock_seconds(waited: float) -> float:
+    """How long a single run waits for a lock in its next try."""
+    return min(max(LOCK_SECONDS[0], waited), LOCK_SECONDS[1])
+
+
+def end_alone(pools: Pools, attempt: Attempt, end: End, random: float) -> End:
+    """Commits the pending writes in a process that has only one run. Returns the end that is left to store.
+
+    `end` is the judgement of the handler. If the writes fail, `attempt.error` has their error.
+    """
+    if end.kind != "succeeded" or not attempt.pending:
+        return end
+    attempt.kept = True
+    attempt.error = _commit_alone(pools, attempt, end._replace(waits=True))
+    if attempt.error is not None:
+        return judge(attempt, None, attempt.error, random, time.monotonic() - attempt.began)
+    attempt.completed = True
+    return end._replace(kind="completed")
+
+
+def _commit_alone(pools: Pools, attempt: Attempt, end: End) -> BaseException | None:
+    began, in_doubt = time.monotonic(), False
+    while True:
+        waited, attempt.committing = time.monotonic() - began, True
+        outcome = commit(pools, [(attempt, end)], Patience(lock_seconds(waited)))
+        if not isinstance(outcome, Failure):
+            attempt.committing = not outcome or (in_doubt and outcome[end.key].state is None)
+            return None if attempt.committing else superseded(attempt)
+        attempt.committing = in_doubt = in_doubt or outcome.away
+        if not (outcome.contended or outcome.away) or waited > WAIT_SECONDS:
+            return outcome.error
+        time.sleep(lock_seconds(waited) / 4)
