@@ -7,7 +7,6 @@ pg_stat_statements replaces the constants in a statement. To find the name, this
 from __future__ import annotations
 
 import re
-from itertools import product
 from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.store.postgres.jobs import begin_and_end, claim, fire_schedules, submit
@@ -68,9 +67,6 @@ class Statements:
             for name, text in vars(module).items()
             if name.isupper() and isinstance(text, str)
         }
-        for keyed, recurring, new_queues in product((False, True), repeat=3):
-            text = submit.submit_text(keyed=keyed, recurring=recurring, new_queues=new_queues)
-            self._names[_reduced(text)] = "submit"
         db.execute("create extension if not exists pg_stat_statements")
 
     def reset(self) -> None:
@@ -88,6 +84,8 @@ class Statements:
     def _name(self, text: str) -> str:
         if text.split(maxsplit=1)[0].lower() in {"begin", "set", "commit", "rollback"}:
             return FRAME
+        if submit.INSERT in text:
+            return "submit"
         return self._names.get(_reduced(text)) or " ".join(text.split())[:60]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from functools import partial, wraps
+from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
 
 from rota.sched.base.arguments import check_text, quoted
@@ -109,14 +109,15 @@ class Base:
         return self.name if by is None or by == "" else by
 
     def _work(self, plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
-        step = partial(next, plan)
+        resume: Callable[[Any], Any] = plan.send
+        value = None
         while True:
             try:
-                order = step()
+                order = resume(value)
             except StopIteration as done:
                 answer: T = done.value
                 return answer
             try:
-                step = partial(plan.send, (yield carry_out(order)))
+                resume, value = plan.send, (yield carry_out(order))
             except RotaError as error:
-                step = partial(plan.throw, error)
+                resume, value = plan.throw, error

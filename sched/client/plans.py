@@ -8,7 +8,6 @@ number of seconds to wait. The client carries out the step and sends the result 
 from __future__ import annotations
 
 from collections.abc import Generator
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, Unreachable
@@ -110,7 +109,7 @@ def all_or_none(*submits: Transaction[list[JobRef | Refused]]) -> Transaction[li
                 refs.append(answer)
         return refs
 
-    return replace(submits[0], steps=steps)  # type: ignore[arg-type, return-value]
+    return submits[0].with_steps(steps)
 
 
 def _how_to_repeat(jobs: Sequence[NewJob]) -> str:

@@ -11,13 +11,15 @@ import hashlib
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from functools import lru_cache
+from json.encoder import encode_basestring as _string
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, get_args
 
 from rota.sched.base.arguments import check_filled, check_text, quoted
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import check_name, new_job_id
-from rota.sched.base.json_schema import check_json
+from rota.sched.base.ids import NAME, check_name, new_job_id
+from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
 from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.policy import NO_POLICY, policy
@@ -172,6 +174,9 @@ def new_job(
     submitter: as in `NewJob`.
     app: the app whose code declares this schedule.
     """
+    if type(call) is Call and type(when) is Once and not options and scope == "" and app is None and _named(call):
+        own = replace(NO_POLICY, trace=trace) if (trace := current()) else NO_POLICY
+        return _plain_job(call, when, own, submitter)
     _check_known(options)
     _check_kinds(call, when)
     check_name(call.handler, "handler")
@@ -197,6 +202,37 @@ def new_job(
     return NewJob(new_job_id(), queue, call.handler, args, when, *identity, own, submitter, on_conflict, call.returns)
 
 
+def _named(call: Call) -> bool:
+    """Whether a call has a valid handler and a valid queue."""
+    return type(call.handler) is str and type(call.queue) is str and _are_names(call.handler, call.queue)
+
+
+@lru_cache(maxsize=1024)
+def _are_names(handler: str, queue: str) -> bool:
+    return bool(NAME.fullmatch(handler) and NAME.fullmatch(queue))
+
+
+def _plain_job(call: Any, when: When, own: Policy, submitter: str | None = None) -> NewJob:
+    """The job for a call without options, whose names have been checked."""
+    args = args_text(call.args)
+    return NewJob(
+        new_job_id(),
+        call.queue,
+        call.handler,
+        args,
+        when,
+        "",
+        None,
+        None,
+        None,
+        "",
+        own,
+        submitter,
+        "refuse",
+        call.returns,
+    )
+
+
 def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
     """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position."""
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
@@ -213,12 +249,7 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
         same = (call.handler, call.queue, id(when), current()) if isinstance(call, Call) and not options else None
         try:
             if same is not None and same == last:
-                like, args = jobs[-1], args_text(call.args)
-                jobs.append(
-                    NewJob(
-                        new_job_id(), like.queue, like.handler, args, when, "", policy=like.policy, returns=call.returns
-                    )
-                )
+                jobs.append(_plain_job(call, when, jobs[-1].policy))
             else:
                 jobs.append(new_job(call, when, **options))
             last = same
@@ -231,6 +262,8 @@ def args_text(args: Mapping[str, Any]) -> str:
     """Returns arguments as canonical JSON, with sorted keys and no spaces. Raises UsageError if they are not JSON or too long."""
     if not isinstance(args, dict):
         raise UsageError(f"args {quoted(args)} are not an object: give one with a member for each argument")
+    if (text := _simple_text(args)) and len(text) <= JSON_LIMIT:
+        return text
     try:
         text = _dumps(args)
     except (TypeError, ValueError, RecursionError):
@@ -241,6 +274,16 @@ def args_text(args: Mapping[str, Any]) -> str:
         raise UsageError(f"args have {size} bytes of JSON, the limit is {JSON_LIMIT}: {remedy}")
     check_json(args, "args")
     return text
+
+
+def _simple_text(args: Mapping[str, Any]) -> str:
+    """The canonical JSON of the most common arguments, which need no other check. Empty for all others."""
+    members = {}
+    for name, value in args.items():
+        if type(name) is not str or not is_simple(name) or not is_simple(value):
+            return ""
+        members[name] = f"{_string(name)}:{_string(value) if type(value) is str else value}"
+    return f"{{{','.join([members[name] for name in sorted(members)] if len(members) > 1 else members.values())}}}"
 
 
 def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
@@ -270,7 +313,7 @@ def _check_kinds(call: object, when: object) -> None:
 
 def check_when(when: object) -> None:
     """Raises UsageError unless a value is a time or schedule."""
-    if not isinstance(when, Once | Schedule):
+    if not isinstance(when, (Once, Schedule)):
         raise UsageError(f"when is {quoted(when)}: give at(...), after(...), cron(...) or every(...)")
 
 

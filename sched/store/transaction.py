@@ -12,12 +12,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Generator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import partial, wraps
+from operator import attrgetter
 from typing import Any, Generic, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 T = TypeVar("T")
+U = TypeVar("U")
 
 Rows = list[Any]
 """The rows of a statement, which are tuples."""
@@ -59,6 +61,13 @@ class Transaction(Generic[T]):
     deadline: float = math.inf
     reads: bool = False
     generic: bool = False
+
+    def with_steps(self, steps: Callable[[], Steps[U]]) -> Transaction[U]:
+        """Returns a transaction with the same name and options, which runs other steps."""
+        return Transaction(self.name, steps, *_options(self))
+
+
+_options = attrgetter(*(field.name for field in fields(Transaction)[2:]))
 
 
 def transaction(

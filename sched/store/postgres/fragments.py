@@ -183,10 +183,11 @@ CANCEL_NOTE = "!cancel "
 MAX_PAUSE = 5.0
 """The longest time between two polls of a scheduler, in seconds."""
 
-ASLEEP_UNTIL = f"""(
-    select least(max(m.wakes_at), clock_timestamp() + interval '{MAX_PAUSE} s') from rota.member m
-    where m.state = 'live' and m.kind = 'scheduler' having max(m.wakes_at) is not null)"""
-"""SQL for the time until which a scheduler sleeps. Null if all are awake."""
+
+def sleeps_past(at: str) -> str:
+    """SQL that is true if a scheduler sleeps past the time `at`."""
+    return f"""({at} < clock_timestamp() + interval '{MAX_PAUSE} s' and exists (
+    select from rota.member m where m.state = 'live' and m.kind = 'scheduler' and m.wakes_at > {at}))"""
 
 
 def late(at: str, condition: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
@@ -15,8 +15,6 @@ from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_s
 from sqlalchemy.orm import Session, scoped_session
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from rota.sched.store.transaction import Transaction, Work
 
 T = TypeVar("T")
@@ -30,23 +28,29 @@ def run_on(connection: object, txn: Transaction[T]) -> T:
     `connection` is a `psycopg.Connection`, or SQLAlchemy's `Connection` or `Session` over psycopg. Raises UsageError for any
     other object, and for a connection in autocommit mode outside a transaction. If anything fails, its writes are undone.
     """
-    if isinstance(connection, Session | scoped_session):
+    if isinstance(connection, (Session, scoped_session)):
         connection = connection.connection()
-    with _as_sqlalchemy_raises(connection):
+    try:
         return run_now(_step(PlainRows(_driver(connection)), txn))
+    except psycopg.Error as error:
+        _raise_for_sqlalchemy(connection, error)
+        raise
 
 
 async def run_on_async(connection: object, txn: Transaction[T]) -> T:
     """The asyncio twin of `run_on`, for `psycopg.AsyncConnection` and SQLAlchemy's `AsyncConnection` and `AsyncSession`."""
     if isinstance(connection, AsyncSession | async_scoped_session):
         connection = await connection.connection()
-    with _as_sqlalchemy_raises(connection):
+    try:
         return await run_awaited(_step(PlainRows(await _async_driver(connection)), txn))
+    except psycopg.Error as error:
+        _raise_for_sqlalchemy(connection, error)
+        raise
 
 
 def _step(connection: PlainRows, txn: Transaction[T]) -> Work[T]:
     """Errors that belong to the caller's transaction stay as they are: a conflict with another one, its time limits, its connection."""
-    yield connection.execute(_SAVE)
+    yield connection.command(_SAVE)
     try:
         value = yield from driving(connection, txn.steps())
     except GeneratorExit:
@@ -58,18 +62,13 @@ def _step(connection: PlainRows, txn: Transaction[T]) -> Work[T]:
         if isinstance(error, psycopg.Error) and not is_temporary(error):
             raise translate(error) from error
         raise
-    yield connection.execute(_KEEP)
+    yield connection.command(_KEEP)
     return value
 
 
-@contextmanager
-def _as_sqlalchemy_raises(connection: object) -> Iterator[None]:
-    """Wraps the driver's errors as SQLAlchemy does for the caller's own statements, if the connection is one of SQLAlchemy."""
-    try:
-        yield
-    except psycopg.Error as error:
-        if not isinstance(connection, sa.Connection | AsyncConnection):
-            raise
+def _raise_for_sqlalchemy(connection: object, error: psycopg.Error) -> None:
+    """Wraps the driver's error as SQLAlchemy does for the caller's own statements, if the connection is one of SQLAlchemy."""
+    if isinstance(connection, sa.Connection | AsyncConnection):
         lost = isinstance(error, psycopg.OperationalError) and (error.sqlstate or "08").startswith(("08", "57P"))
         raise sa.exc.DBAPIError.instance(None, None, error, psycopg.Error, connection_invalidated=lost) from error
 
@@ -102,7 +101,7 @@ def _wrong(connection: object, wanted: str) -> UsageError:
 
 
 def _check_transaction(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
-    if connection.autocommit and connection.info.transaction_status == TransactionStatus.IDLE:
+    if connection.autocommit and connection.pgconn.transaction_status == TransactionStatus.IDLE:
         raise UsageError(
             "connection is in autocommit mode and outside a transaction, so the job could not be part of one: "
             "open a transaction (`with connection.transaction():`), or leave `connection` out"

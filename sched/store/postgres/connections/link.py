@@ -21,7 +21,8 @@ import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
-from psycopg import errors
+from psycopg import errors, generators
+from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.postgres.connections.session import BACKEND, Session
@@ -163,6 +164,9 @@ class _Link:
 
     _connection: Any = None
     _session: Session
+    _cursor: Any
+    """Runs the statements that commit on their own. If a statement repeats, the cursor keeps its converters of values."""
+    _incoming: selectors.BaseSelector
     _used_at = 0.0
 
     def __init__(self, url: str, purpose: str, seconds: float, kind: type[_Connection | _AsyncConnection]) -> None:
@@ -228,15 +232,13 @@ class _Link:
         """Whether the connection may be closed. A server sends nothing between two requests, except its farewell."""
         if time.monotonic() - self._used_at > IDLE_SECONDS:
             return True
-        with _Selector() as selector:
-            selector.register(self._connection.fileno(), selectors.EVENT_READ)
-            return bool(selector.select(0))
+        return bool(self._incoming.select(0))
 
     def _autocommit(self, connection: Any, txn: Transaction[T]) -> Work[T]:
         """Runs a transaction without a transaction block."""
         if (choices := self._session.planner_choices(txn)) is not None:
             yield connection.execute(choices, prepare=False)
-        return (yield from driving(connection, txn.steps()))
+        return (yield from driving(self._cursor, txn.steps()))
 
     def _open(self, deadline: float = math.inf) -> Work[Any]:
         """Opens the connection if necessary. Its waits end at `deadline`."""
@@ -246,6 +248,8 @@ class _Link:
                 self._connection.deadline = deadline
                 cursor = yield self._connection.execute(BACKEND, prepare=False)
                 self._session = Session(self._connection, (yield cursor.fetchall())[0][0])
+                self._cursor, self._incoming = self._connection.cursor(), _Selector()
+                self._incoming.register(self._connection.fileno(), selectors.EVENT_READ)
                 if (setup := self._session.setup()) is not None:
                     yield self._connection.execute(setup, prepare=False)
             except (psycopg.Error, OSError) as error:
@@ -343,13 +347,30 @@ class PlainRows:
             raise UsageError(
                 "the connection is in pipeline mode, but a submit needs its answers at once: submit after `with pipeline()`"
             )
-        self._connection = connection
-        self._cursor: Any = connection.cursor_factory
-        if issubclass(self._cursor, psycopg.RawCursor | psycopg.AsyncRawCursor):
-            self._cursor = psycopg.Cursor if isinstance(connection, psycopg.Connection) else psycopg.AsyncCursor
+        kind: Any = connection.cursor_factory
+        if issubclass(kind, (psycopg.RawCursor, psycopg.AsyncRawCursor)):
+            kind = psycopg.Cursor if isinstance(connection, psycopg.Connection) else psycopg.AsyncCursor
+        self._cursor = kind(connection, row_factory=tuple_row)
 
     def execute(self, sql: Any, params: Any = None) -> Any:
-        return self._cursor(self._connection, row_factory=tuple_row).execute(sql, params)
+        """Returns the same cursor for each statement, so read its rows before the next one."""
+        return self._cursor.execute(sql, params)
+
+    def command(self, sql: str) -> Any:
+        """Runs a statement that has no parameters and no rows. Inside a transaction it saves the work of psycopg's own cursor."""
+        connection = self._cursor.connection
+        if (
+            type(self._cursor) is not psycopg.Cursor
+            or connection.pgconn.transaction_status != TransactionStatus.INTRANS
+        ):
+            return self.execute(sql)
+        with connection.lock:
+            connection.pgconn.send_query(sql.encode())
+            results = connection.wait(generators.execute(connection.pgconn))
+        for result in results:
+            if result.status != ExecStatus.COMMAND_OK:
+                raise errors.error_from_result(result, connection.info.encoding)
+        return None
 
 
 def drive(connection: psycopg.Connection[Any], steps: Steps[T]) -> T:

@@ -8,7 +8,7 @@ from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.states import follows_claim
 from rota.sched.store.common.changes import Paused, StoredJob
-from rota.sched.store.postgres.fragments import ASLEEP_UNTIL, JOB_TO_RUN, WAKE_CHANNEL, late, state_that, tick
+from rota.sched.store.postgres.fragments import JOB_TO_RUN, WAKE_CHANNEL, late, sleeps_past, state_that, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.fire_schedules import ADVANCE, arrays, cancel_replaced
 from rota.sched.store.transaction import Query, Steps
@@ -66,7 +66,7 @@ from rota.job where id = %(id)s
 _LATE = "j.next_run_at < clock_timestamp() - interval '1 s'"
 WAKE = f"""
 select count(pg_notify('{WAKE_CHANNEL}', {late("j.next_run_at", _LATE)})) from rota.job j
-where j.id = %(id)s and (%(at_once)s or j.next_run_at < {ASLEEP_UNTIL} or (not j.paused and {_LATE}))
+where j.id = %(id)s and (%(at_once)s or {sleeps_past("j.next_run_at")} or (not j.paused and {_LATE}))
 """
 
 _PAUSE = f"clock_timestamp(), paused, paused_by, {tick('paused_at')}, paused_reason"

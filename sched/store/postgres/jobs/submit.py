@@ -1,13 +1,15 @@
 """Submit and cancel.
 
 One statement stores a batch of jobs. It contains only the parts that some job of the batch needs. The unused parts would make
-the submit of one plain job 1.5 times as expensive.
+the submit of one plain job 1.5 times as expensive. Most submits have one plain job, or many that differ only in their ids and
+arguments. These have a shorter statement, which takes their common values once.
 """
 
 from __future__ import annotations
 
 from datetime import datetime
 from functools import cache, partial
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
@@ -19,7 +21,6 @@ from rota.sched.model.planning import first_due
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.fragments import (
-    ASLEEP_UNTIL,
     CANCEL_NOTE,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
@@ -30,12 +31,14 @@ from rota.sched.store.postgres.fragments import (
     columns,
     late,
     quoted,
+    sleeps_past,
     sparse,
+    text_array,
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may
 from rota.sched.store.postgres.jobs.shared import Shared
-from rota.sched.store.transaction import Query, Steps, Transaction, transaction
+from rota.sched.store.transaction import Query, Rows, Steps, Transaction, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
@@ -54,6 +57,13 @@ _WRITTEN: dict[str, Callable[[Any], object]] = {
     "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
 }
 """Faster ways to write arrays that contain no nulls."""
+INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {JOB_TO_RUN}, created_at"
+"""The beginning of each insert of a submit. Schedules have further columns."""
+_PART = f"get_byte(uuid_send({{}}), 15) %% {PARTITIONS}"
+_COMMON = attrgetter(*(name for name in INHERITED if name != "args"), "when", "key", "name")
+"""The values that jobs share if they are alike."""
+_BETWEEN = "\x1e"
+"""Separates the arguments of jobs that are alike. JSON text cannot contain this character."""
 
 # If the key is still in use, its job is not stored.
 KEYED = f"""keyed as (
@@ -83,13 +93,59 @@ def _given(*, keyed: bool, recurring: bool) -> dict[str, str]:
     return {**_PLAIN, **(_KEYED if keyed else {}), **(_RECURRING if recurring else {})}
 
 
+def _wake(at: str, *, always: bool) -> str:
+    """SQL that notifies the schedulers of a job that is due `at`.
+
+    Without `always`, it does so only if they would sleep past that time, because NOTIFY locks the whole database at commit.
+    `always` is no parameter of the statement: a plan for its value would look cheaper, so Postgres would plan every submit again.
+    """
+    if always:
+        return f"case when {at} is not null then pg_notify('{WAKE_CHANNEL}', {late(at, 'true')}) end"
+    return f"case when {sleeps_past(at)} then pg_notify('{WAKE_CHANNEL}', '') end"
+
+
+def _times(tick: str, delay: str, due: str = "") -> str:
+    """SQL for `next_run_at` and `scheduled_for`. `due` is the time of a schedule's first run."""
+    nominal = f"{tick}, clock_timestamp() + make_interval(secs => {delay})"
+    return f"greatest(coalesce({due and f'{due}, '}{nominal}), clock_timestamp()), coalesce({nominal})"
+
+
 @cache
-def submit_text(*, keyed: bool, recurring: bool, new_queues: bool | None) -> str:
+def alike_text(given: tuple[str, ...], *, many: bool, always_wake: bool) -> str:
+    """The statement that stores one plain job, or many that are alike. It stores nothing if their queue is unknown.
+
+    given: the columns that are not null. Only they are parameters.
+    """
+    values = {name: f"%({name})s::{kind}" if name in given else f"null::{kind}" for name, kind in _PLAIN.items()}
+    if "delay" not in given:
+        values["delay"] = "0"
+    if many:
+        values |= {"id": "i.id", "args": "i.args::jsonb"}
+    # The subqueries hide the lengths of the arrays from the planner, as in `submit_text`.
+    rows = f"from unnest((select %(id)s::uuid[]), (select string_to_array(%(args)s, chr({ord(_BETWEEN)})))) i(id, args)"
+    insert = f"""{INSERT})
+select {values["id"]}, {_PART.format(values["id"])}, {_times(values["tick"], values["delay"])},
+  {columns(INHERITED, **values)}, clock_timestamp()
+{rows if many else ""}
+where exists (select from rota.queue q where q.name = {values["queue"]})
+on conflict do nothing"""
+    if not many:
+        return f"{insert} returning id::text, {_wake('job.next_run_at', always=always_wake)}"
+    return f"with stored as ({insert} returning id, next_run_at) {_stored(always_wake=always_wake)}"
+
+
+def _stored(*, always_wake: bool) -> str:
+    """SQL that returns the ids in `stored` as one text, and wakes the schedulers."""
+    found = "select string_agg(id::text, ' ') as ids, min(next_run_at) as at from stored"
+    return f"select w.ids, {_wake('w.at', always=always_wake)} from ({found}) w"
+
+
+@cache
+def submit_text(*, keyed: bool, recurring: bool, new_queues: bool | None, always_wake: bool = False) -> str:
     """The statement that stores jobs. Without `new_queues`, it stores nothing if any job's queue is unknown. None ignores queues.
 
     `offset 0` hides the lengths of the arrays from the planner. With a known length a new plan looks cheaper than the prepared
-    one, so the planner would plan every submit again. The statement notifies schedulers only if they would sleep past a job's
-    due time, because NOTIFY locks the whole database at commit.
+    one, so the planner would plan every submit again.
     """
     given = _given(keyed=keyed, recurring=recurring)
     own = "schedule, name, zone_data, request, runs_left"
@@ -100,24 +156,17 @@ with input as materialized (
   {QUEUES_ARE_KNOWN if new_queues is False else ""}
 ),
 {KEYED if keyed else ""}{NEW_QUEUES if new_queues else ""}stored as (
-  insert into rota.job (id, part, next_run_at, scheduled_for, {JOB_TO_RUN}, created_at
-    {f", {own}" if recurring else ""})
-  select i.id, get_byte(uuid_send(i.id), 15) %% {PARTITIONS},
-    greatest(coalesce({"i.due, " if recurring else ""}i.tick, clock_timestamp() + make_interval(secs => i.delay)), clock_timestamp()),
-    coalesce(i.tick, clock_timestamp() + make_interval(secs => i.delay)),
+  {INSERT}{f", {own}" if recurring else ""})
+  select i.id, {_PART.format("i.id")}, {_times("i.tick", "i.delay", "i.due" if recurring else "")},
     {columns(INHERITED, "i")}, clock_timestamp()
     {", i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
   from input i
   {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
   order by {"i.name, " if recurring else ""}i.id
   on conflict do nothing
-  returning id, part, queue, next_run_at
-),
-woken as (
-  select count(pg_notify('{WAKE_CHANNEL}', {late("w.at", "%(always_wake)s")}))
-  from (select min(next_run_at) as at from stored) w where %(always_wake)s or w.at < {ASLEEP_UNTIL}
+  returning id, next_run_at
 )
-select id::text, (select * from woken) from stored
+{_stored(always_wake=always_wake)}
 """
 
 
@@ -233,7 +282,13 @@ class Submits(Shared):
         Another round is needed for jobs that repeat a key of the same batch, that use a new queue, or that conflict with a job
         which has ended meanwhile. With `on_conflict`, it is also needed if another submit has just stored a job with this key.
         """
-        answers = yield from self._refusals([job for job in jobs if job.submitter is not None])
+        answers: dict[str, JobRef | Refused] = {}
+        if _alike(jobs):
+            stored = yield from _store_alike(jobs, always_wake=always_wake)
+            if len(stored) == len(jobs) and not repeated:
+                return [JobRef(job.id, duplicate=False) for job in jobs]
+            answers = {job_id: JobRef(job_id, duplicate=False) for job_id in stored}
+        answers |= yield from self._refusals([job for job in jobs if job.submitter is not None])
         now = None
         if any(isinstance(job.when, Schedule) for job in jobs):
             # Read the time as text: a borrowed connection may have a DateStyle that the driver cannot parse.
@@ -317,14 +372,40 @@ def _add_queues(names: Sequence[str]) -> Steps[bool]:
     return True
 
 
+def _alike(jobs: Sequence[NewJob]) -> bool:
+    """Whether the jobs are plain, need no check of their sender, and differ only in their ids and arguments."""
+    if not jobs or not jobs[0].plain or jobs[0].submitter is not None:
+        return False
+    return len(jobs) == 1 or list(map(_COMMON, jobs)).count(_COMMON(jobs[0])) == len(jobs)
+
+
+def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Steps[list[str]]:
+    """Stores jobs that are alike. Returns the ids of those that it has stored."""
+    job, many = jobs[0], len(jobs) > 1
+    params = {name: value for name in INHERITED if (value := getattr(job, name)) is not None}
+    params["id"] = text_array([each.id for each in jobs]) if many else job.id
+    params["args"] = _BETWEEN.join([for_jsonb(each.args) for each in jobs])
+    if policy := params.pop("policy"):
+        params["policy"] = Jsonb(policy.to_json())
+    _, at, delay, *_ = _timing(job, None)
+    if at or delay:
+        params |= {"tick": at} if at else {"delay": delay}
+    return _ids((yield Query(alike_text(tuple(params), many=many, always_wake=always_wake), params)))
+
+
+def _ids(rows: Rows) -> list[str]:
+    """The ids that a statement has stored."""
+    return rows[0][0].split() if rows and rows[0][0] else []
+
+
 def _store(
     jobs: Sequence[NewJob], now: datetime | None, *, new_queues: bool | None, always_wake: bool
 ) -> Steps[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
-    params = _arrays(jobs, _given(**parts), now) | {"always_wake": always_wake}
-    rows = yield Query(submit_text(**parts, new_queues=new_queues), params)
-    answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id, _ in rows}
+    text = submit_text(**parts, new_queues=new_queues, always_wake=always_wake)
+    rows = yield Query(text, _arrays(jobs, _given(**parts), now))
+    answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}
     missed = {job.id: job for job in jobs if job.id not in answers and job.on_conflict == "refuse"}
     if missed:
         names = ("id", "scope", "key", "name", "recurring", "submitter")
