@@ -1,6 +1,7 @@
 """Requests are checked before any I/O, and submits are repeated safely."""
 
 import contextlib
+import json
 from datetime import UTC, datetime
 
 import pytest
@@ -11,7 +12,7 @@ from rota.sched.broker.messages import Delivery
 from rota.sched.client import plans, redrive
 from rota.sched.gateway import commands
 from rota.sched.handlers.app import App
-from rota.sched.model.job import JobRef, repetition
+from rota.sched.model.job import Call, JobRef, repetition
 from rota.sched.model.request import Submission, args_text, new_job, new_jobs
 from rota.sched.store.transaction import Transaction
 from rota.sched.timing.schedule import Once, after, at, cron, every
@@ -283,3 +284,19 @@ def test_jobs_of_a_batch_are_the_same_as_if_each_were_submitted_alone():
     jobs = new_jobs(items)
     assert [job[1:] for job in jobs] == [new_job(item.call, item.when, **item.options)[1:] for item in items]
     assert len({job.id for job in jobs}) == len(items)
+
+
+ASCII = st.text(st.characters(min_codepoint=1, max_codepoint=127))
+
+
+@given(st.dictionaries(ASCII, ASCII | st.integers() | st.booleans(), max_size=4))
+def test_simple_arguments_have_the_same_text_as_all_others(args):
+    """The hash of a request depends on this text."""
+    assert args_text(args) == json.dumps(args, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+
+
+def test_a_job_without_options_is_checked_and_built_like_one_with_options():
+    assert a_job()[1:] == a_job(tenant=None)[1:]
+    for handler, queue in (("a b", "mail"), ("send", "mail\n"), (["send"], "mail"), ("send", None)):
+        with pytest.raises(UsageError, match=r"is not a name|has no queue"):
+            new_job(Call(handler, {}, queue), Once())
