@@ -49,7 +49,7 @@ def test_pgc_01_everything_works_behind_a_pooler_in_transaction_mode(
 COMMITS = {
     "transaction of a handler": "insert into demo_effect",
     "submit": "insert into rota.key as k",
-    "submit of a plain job": "i(id, queue, handler, tenant, submitter, args, policy, tick, delay)",
+    "submit of a plain job": "insert into rota.job (id, part, next_run_at, scheduled_for,",
     "claim": "delete from rota.job j using due",
     "dispatch": "dispatch = case when x.limits is null",
     "begin": "set state = 'running', owner",
