@@ -22,6 +22,7 @@ from common import ROOT, end, exit_on_sigterm, show
 
 BENCHES = (
     "pipeline",
+    "everyday",
     "stores",
     "cost",
     "idle",

@@ -105,6 +105,14 @@ def _numbers(text: str) -> tuple[int, ...]:
     return tuple(int(each) for each in text.replace("_", "").split(","))
 
 
+def chosen(name: str, text: str, known: Sequence[str]) -> list[str]:
+    """Parse a comma-separated list, and return its words in the order of `known`."""
+    words = [word.strip() for word in text.split(",") if word.strip()]
+    if wrong := [word for word in words if word not in known]:
+        raise SystemExit(f"bench: {name} {', '.join(wrong)} is unknown: choose from {', '.join(known)}")
+    return [word for word in known if word in words]
+
+
 def rounds(options: argparse.Namespace, report: Report) -> Iterator[int]:
     """Yield the numbers of the rounds. Stops before a round that would probably end after `options.minutes`."""
     begun, longest = time.monotonic(), 0.0
@@ -143,9 +151,9 @@ class Bench:
         self._members: list[subprocess.Popen[bytes]] = []
 
     @contextmanager
-    def member(self, *command: str) -> Iterator[int]:
+    def member(self, *command: str, program: str = ROTA) -> Iterator[int]:
         """Run a member while the context is active. Yields its pid. If the member exits early, the next `wait` fails."""
-        process = subprocess.Popen([ROTA, *command], env=self.env)
+        process = subprocess.Popen([program, *command], env=self.env)
         self._members.append(process)
         try:
             yield process.pid

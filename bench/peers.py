@@ -4,8 +4,10 @@ The floor, Rota and the peers run in turns on the same servers. The peers are in
 bench/requirements-peers.txt. bench/peers/ has one module for each system, with its settings.
 
     enqueue              the system's fastest producer fills the queue, and no worker runs
+    single               one producer submits one job at a time and waits until it is stored, and no worker runs
     drain                workers start on the full queue: from the first handler to the last completion
     end_to_end           producer and workers run together: from the first enqueue to the last completion
+    insert               like end_to_end, and each job inserts a row into Postgres
     end_to_end_stored    only Rota and the floor: scheduler and workers start together on stored jobs, from the first claim
                          (for the floor, from the start of its processes) to the last completion
     herd                 all jobs are stored in advance for the same second: the lateness of each start, and the rate from
@@ -15,6 +17,7 @@ A job is complete when the system's store says so. For a system without a store,
 
     make bench BENCH=peers
     make bench BENCH="peers --peers celery,dramatiq --only drain --rounds 1 --jobs 5000 --herd 2000"
+    make bench BENCH="peers --peers pgqueuer --only enqueue,single,insert"
 
 Compare only ratios within one run. The last table shows where Rota is ahead, and whether each peer reached its known speed.
 """
@@ -81,11 +84,13 @@ PEERS = [
     System("procrastinate", 0.25, 435 / FLOOR_DRAINED),
     System("pgqueuer", 5.0, 9_300 / FLOOR_DRAINED),
 ]
-MEASURES = ("drain", "end_to_end", "herd")
+MEASURES = ("enqueue", "single", "drain", "end_to_end", "insert", "herd")
 COLUMNS = {
     "enqueue": "enqueue per_s",
+    "single": "single per_s",
     "drain": "drain per_s",
     "end_to_end": "end_to_end per_s",
+    "insert": "insert per_s",
     "stored": "end_to_end_stored per_s",
     "herd": "herd per_s",
     "p50": "herd p50_ms",
@@ -98,8 +103,11 @@ RATIOS = {
     "stored_of_floor": ("end_to_end_stored per_s", "end_to_end_stored per_s"),
 }
 CONTESTS = (
+    ("enqueue", "enqueue per_s", 1),
+    ("single", "single per_s", 1),
     ("drain", "drain per_s", 1),
     ("end_to_end", "end_to_end per_s", 1),
+    ("insert", "insert per_s", 1),
     ("herd_rate", "herd per_s", 1),
     ("herd_p50", "herd p50_ms", -1),
     ("herd_p99", "herd p99_ms", -1),
@@ -238,7 +246,7 @@ class Run:
         return statistics.median(found) if found else None
 
     def jobs(self, system: System) -> int:
-        """Return the number of jobs for `drain` and `end_to_end`."""
+        """Return the number of jobs for `enqueue`, `drain`, `end_to_end` and `insert`."""
         return jobs_of(system, self.options.jobs)
 
     def floor(self) -> None:
@@ -250,11 +258,24 @@ class Run:
         self.record("floor", "drain", jobs, per_s=result["drained"])
         self.record("floor", "end_to_end_stored", jobs, per_s=result["end_to_end"])
 
+    def enqueue(self, system: System) -> None:
+        """Fill the queue."""
+        self._produce(system, "enqueue", self.jobs(system))
+
+    def single(self, system: System) -> None:
+        """Submit one job after the other."""
+        self._produce(system, "single", self.options.singles)
+
+    def _produce(self, system: System, verb: str, jobs: int) -> None:
+        with new_setup(system) as setup:
+            result = setup.call(verb, jobs)
+        self.record(system.name, verb, jobs, per_s=jobs / (result["ended"] - result["begun"]))
+
     def drain(self, system: System) -> None:
         """Fill the queue, then start the workers."""
         jobs = self.jobs(system)
         with new_setup(system) as setup, ExitStack() as stack:
-            result = setup.call("enqueue", jobs)
+            setup.call("enqueue", jobs)
             if system is ROTA:  # the scheduler fills the queue
                 stack.enter_context(setup.running([["rota", "scheduler"]]))
                 wait_until_published(setup, jobs)
@@ -262,7 +283,6 @@ class Run:
             with setup.working(skip=int(system is ROTA)):
                 last = setup.wait(jobs)
             times = setup.times()
-        self.record(system.name, "enqueue", jobs, per_s=jobs / (result["ended"] - result["begun"]))
         self.record(system.name, "drain", jobs, per_s=(jobs - 1) / (last - times[0]), again=len(times) - jobs)
 
     def end_to_end(self, system: System) -> None:
@@ -272,6 +292,19 @@ class Run:
             result = setup.call("enqueue", jobs)
             last = setup.wait(WARM_UP + jobs)
         self.record(system.name, "end_to_end", jobs, per_s=jobs / (last - result["begun"]))
+
+    def insert(self, system: System) -> None:
+        """Run the producer together with warm workers, whose handler inserts a row. Only a peer may insert a row twice."""
+        jobs = self.jobs(system)
+        with new_setup(system) as setup, psycopg.connect(setup.store, autocommit=True) as db:
+            db.execute("create table effect (a int, b text)")
+            with warm(setup, "insert"):
+                result = setup.call("enqueue", jobs, "insert")
+                last = setup.wait(WARM_UP + jobs)
+            again = db.execute("select count(*) from effect").fetchall()[0][0] - WARM_UP - jobs
+        if again < 0 or (again and system is ROTA):
+            raise SystemExit(f"bench: {system.name} inserted {jobs + again} rows for {jobs} jobs")
+        self.record(system.name, "insert", jobs, per_s=jobs / (last - result["begun"]), again=again)
 
     def end_to_end_stored(self) -> None:
         """Measure Rota like the floor, with stored jobs."""
@@ -323,12 +356,12 @@ def wait_until_published(setup: Setup, jobs: int) -> None:
 
 
 @contextmanager
-def warm(setup: Setup) -> Iterator[None]:
+def warm(setup: Setup, handler: str = "noop") -> Iterator[None]:
     """Run the workers while the context is active, and let them handle some jobs first, so that all their processes are up.
 
     These jobs are stored before `analyze`, so that Postgres does not plan for empty tables.
     """
-    setup.call("enqueue", WARM_UP)
+    setup.call("enqueue", WARM_UP, handler)
     setup.analyze()
     with setup.working():
         setup.wait(WARM_UP)
@@ -379,18 +412,10 @@ def jobs_of(system: System, jobs: int) -> int:
     return max(100, round(jobs * system.share))
 
 
-def chosen(name: str, text: str, known: Sequence[str]) -> list[str]:
-    """Parse a comma-separated list, and return its words in the order of `known`."""
-    words = [word.strip() for word in text.split(",") if word.strip()]
-    if wrong := [word for word in words if word not in known]:
-        raise SystemExit(f"bench: {name} {', '.join(wrong)} is unknown: choose from {', '.join(known)}")
-    return [word for word in known if word in words]
-
-
 def measure(run: Run, peers: Sequence[System]) -> None:
     """Run one round."""
     for what in run.options.only:
-        if what != "herd":
+        if what in {"drain", "end_to_end"}:
             run.floor()
         if what == "end_to_end":
             run.end_to_end_stored()
@@ -405,13 +430,14 @@ def main() -> None:
         __doc__,
         jobs=common.Size(10_000, 4_000, 400, "number of jobs, of which each system runs its share"),
         herd=common.Size(20_000, 5_000, 400, "number of jobs for the same second, equal for all systems"),
+        singles=common.Size(2_000, 1_000, 100, "number of jobs for `single`, equal for all systems"),
         rounds=common.Size(3, 1, 1, "number of rounds"),
         minutes=common.Size(25.0, 25.0, 25.0, "time limit: no round starts that would end later"),
         peers=common.Size(names, names, names, "peers to measure"),
         only=common.Size(*(",".join(MEASURES),) * 3, "measurements to run"),
     )
-    options.peers = chosen("--peers", options.peers, names.split(","))
-    options.only = chosen("--only", options.only, MEASURES)
+    options.peers = common.chosen("--peers", options.peers, names.split(","))
+    options.only = common.chosen("--only", options.only, MEASURES)
     peers = [peer for peer in PEERS if peer.name in options.peers]
     try:
         venv.ensure_tools(PEERS_PYTHON.parent.parent, REQUIREMENTS)

@@ -42,6 +42,12 @@ def memory_mb(pid: int) -> dict[str, float]:
     return {name: round(value, 1) for name, value in totals.items()}
 
 
+def peak_mb(pid: int) -> float:
+    """Return the highest resident memory that the process has had, without its descendants."""
+    lines = (_PROC / str(pid) / "status").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("VmHWM:")) / 1024
+
+
 def descendants(pid: int) -> list[int]:
     """Return the pids of the process and its descendants."""
     children: dict[int, list[int]] = {}

@@ -6,6 +6,7 @@ import os
 from datetime import UTC, datetime
 
 from celery import Celery
+from effect import insert_row
 from kombu import Exchange, Queue
 from spread import spread
 from tally import ARGS, handled
@@ -45,15 +46,31 @@ def noop(a: int, b: str) -> None:
     handled()
 
 
+@app.task
+def insert(a: int, b: str) -> None:
+    """Insert a row."""
+    insert_row(a, b)
+    handled()
+
+
+HANDLERS = {"noop": noop, "insert": insert}
+
+
 def prepare() -> None:
     """Declare the queue and its exchange. The worker declares those for delayed tasks."""
     with app.connection_for_write() as connection:
         app.amqp.queues["bench"](connection.channel()).declare()
 
 
-def enqueue(jobs: int) -> None:
-    """Submit jobs that are due now."""
-    spread(lambda: noop.apply_async(kwargs=ARGS), jobs, THREADS)
+def enqueue(jobs: int, name: str) -> None:
+    """Submit jobs of a handler that are due now."""
+    spread(lambda: HANDLERS[name].apply_async(kwargs=ARGS), jobs, THREADS)
+
+
+def single(jobs: int) -> None:
+    """Submit one job at a time."""
+    for _ in range(jobs):
+        noop.apply_async(kwargs=ARGS)
 
 
 def schedule(jobs: int, at: float) -> None:

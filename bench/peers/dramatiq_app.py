@@ -9,6 +9,7 @@ from typing import Any
 import dramatiq
 from dramatiq.brokers.rabbitmq import RabbitmqBroker
 from dramatiq.middleware import Retries
+from effect import insert_row
 from spread import spread
 from tally import ARGS, handled
 
@@ -35,14 +36,30 @@ def noop(a: int, b: str) -> None:
     handled()
 
 
+@dramatiq.actor(queue_name="bench")
+def insert(a: int, b: str) -> None:
+    """Insert a row."""
+    insert_row(a, b)
+    handled()
+
+
+HANDLERS = {"noop": noop, "insert": insert}
+
+
 def prepare() -> None:
     """Declare the queue, and those for delayed and dead messages."""
     broker.declare_queue("bench", ensure=True)
 
 
-def enqueue(jobs: int) -> None:
-    """Submit jobs that are due now."""
-    spread(lambda: noop.send(**ARGS), jobs, THREADS)
+def enqueue(jobs: int, name: str) -> None:
+    """Submit jobs of a handler that are due now."""
+    spread(lambda: HANDLERS[name].send(**ARGS), jobs, THREADS)
+
+
+def single(jobs: int) -> None:
+    """Submit one job at a time."""
+    for _ in range(jobs):
+        noop.send(**ARGS)
 
 
 def schedule(jobs: int, at: float) -> None:

@@ -1,15 +1,17 @@
 """Call one system for bench/peers.py, with the Python environment in which the system is installed.
 
     peer.py MODULE prepare
-    peer.py MODULE enqueue JOBS
+    peer.py MODULE enqueue JOBS [HANDLER]
+    peer.py MODULE single JOBS
     peer.py MODULE schedule JOBS TIME
     peer.py MODULE workers
 
 The result is printed as one JSON object. MODULE is one of the modules in this folder. Each of them has:
 
     prepare()             creates the queue or the schema
-    enqueue(jobs)         returns when all jobs are stored durably, that is, confirmed or committed
-    schedule(jobs, at)    the same for jobs that are due at one time
+    enqueue(jobs, name)   returns when all jobs are stored durably, that is, confirmed or committed; `name` is noop or insert
+    single(jobs)          the same for noop, and stores each job before it submits the next
+    schedule(jobs, at)    the same as enqueue, for jobs of noop that are due at one time
     WORKERS               the commands of the workers, with programs of this Python environment
     ENVIRONMENT           optional: environment variables for the workers
     SETTLED               for systems with a store: a query for the number of completed jobs and the time of the last one
@@ -25,7 +27,7 @@ import time
 
 def main() -> None:
     """Run the command."""
-    name, verb, *numbers = sys.argv[1:]
+    name, verb, *words = sys.argv[1:]
     module = importlib.import_module(name)
     begun = time.time()
     if verb == "workers":
@@ -35,11 +37,13 @@ def main() -> None:
     if verb == "prepare":
         module.prepare()
     elif verb == "enqueue":
-        module.enqueue(int(numbers[0]))
+        module.enqueue(int(words[0]), words[1] if words[1:] else "noop")
+    elif verb == "single":
+        module.single(int(words[0]))
     elif verb == "schedule":
-        module.schedule(int(numbers[0]), float(numbers[1]))
+        module.schedule(int(words[0]), float(words[1]))
     else:
-        raise SystemExit(f"peer.py: unknown command {verb!r}: use workers, prepare, enqueue or schedule")
+        raise SystemExit(f"peer.py: unknown command {verb!r}: use workers, prepare, enqueue, single or schedule")
     print(json.dumps({"begun": begun, "ended": time.time()}))
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import asyncpg
 import orjson
 import uvloop
+from effect import ainsert_row
 from pgqueuer import PgQueuer
 from pgqueuer.db import AsyncpgDriver
 from pgqueuer.queries import Queries
@@ -35,6 +36,11 @@ async def work() -> None:
     async def noop(job: Job) -> None:
         noop_with(**orjson.loads(job.payload or b"{}"))
 
+    @queuer.entrypoint("insert")
+    async def insert(job: Job) -> None:
+        await ainsert_row(**orjson.loads(job.payload or b"{}"))
+        handled()
+
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, queuer.shutdown.set)
     await queuer.run(batch_size=BATCH)
     await connection.close()
@@ -56,19 +62,32 @@ def prepare() -> None:
     uvloop.run(_prepare())
 
 
-async def _enqueue(jobs: int, at: float | None) -> None:
+async def _enqueue(jobs: int, at: float | None, name: str = "noop") -> None:
     connection = await asyncpg.connect(os.environ["BENCH_STORE"])
     queries, payload = Queries(AsyncpgDriver(connection)), orjson.dumps(ARGS)
     for first in range(0, jobs, CHUNK):
         size = min(CHUNK, jobs - first)
         after = None if at is None else [timedelta(seconds=at - time.time())] * size
-        await queries.enqueue(["noop"] * size, [payload] * size, [0] * size, after)
+        await queries.enqueue([name] * size, [payload] * size, [0] * size, after)
     await connection.close()
 
 
-def enqueue(jobs: int) -> None:
-    """Submit jobs that are due now."""
-    uvloop.run(_enqueue(jobs, None))
+async def _single(jobs: int) -> None:
+    connection = await asyncpg.connect(os.environ["BENCH_STORE"])
+    queries = Queries(AsyncpgDriver(connection))
+    for _ in range(jobs):
+        await queries.enqueue("noop", orjson.dumps(ARGS))
+    await connection.close()
+
+
+def enqueue(jobs: int, name: str) -> None:
+    """Submit jobs of a handler that are due now."""
+    uvloop.run(_enqueue(jobs, None, name))
+
+
+def single(jobs: int) -> None:
+    """Submit one job at a time."""
+    uvloop.run(_single(jobs))
 
 
 def schedule(jobs: int, at: float) -> None:

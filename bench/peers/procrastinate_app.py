@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import procrastinate
+from effect import ainsert_row
 from tally import ARGS, handled
 
 app = procrastinate.App(
@@ -26,6 +27,16 @@ async def noop(a: int, b: str) -> None:
     handled()
 
 
+@app.task(name="insert", queue="bench")
+async def insert(a: int, b: str) -> None:
+    """Insert a row."""
+    await ainsert_row(a, b)
+    handled()
+
+
+HANDLERS = {"noop": noop, "insert": insert}
+
+
 async def _prepare() -> None:
     async with app.open_async():
         await app.schema_manager.apply_schema_async()
@@ -36,15 +47,26 @@ def prepare() -> None:
     asyncio.run(_prepare())
 
 
-async def _defer(jobs: int, **options: Any) -> None:
+async def _defer(jobs: int, name: str = "noop", **options: Any) -> None:
     async with app.open_async():
         for first in range(0, jobs, CHUNK):
-            await noop.configure(**options).batch_defer_async(*[ARGS] * min(CHUNK, jobs - first))
+            await HANDLERS[name].configure(**options).batch_defer_async(*[ARGS] * min(CHUNK, jobs - first))
 
 
-def enqueue(jobs: int) -> None:
-    """Submit jobs that are due now."""
-    asyncio.run(_defer(jobs))
+async def _single(jobs: int) -> None:
+    async with app.open_async():
+        for _ in range(jobs):
+            await noop.defer_async(**ARGS)
+
+
+def enqueue(jobs: int, name: str) -> None:
+    """Submit jobs of a handler that are due now."""
+    asyncio.run(_defer(jobs, name))
+
+
+def single(jobs: int) -> None:
+    """Submit one job at a time."""
+    asyncio.run(_single(jobs))
 
 
 def schedule(jobs: int, at: float) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import rota.sched.store.postgres.store  # noqa: F401 - like the peers, import the driver before the clock starts
-from rota import App, Client, at
+from rota import App, Client, Context, at
 from tally import ARGS, handled
 
 if TYPE_CHECKING:
@@ -28,23 +28,38 @@ def noop(a: int, b: str) -> None:
     handled()
 
 
+@app.handler
+def insert(ctx: Context, a: int, b: str) -> None:
+    """Insert a row."""
+    ctx.write("insert into effect values (:a, :b)", {"a": a, "b": b})
+    handled()
+
+
 def prepare() -> None:
     """Create the schema."""
     subprocess.run([Path(sys.executable).parent / "rota", "migrate"], check=True, stdout=subprocess.DEVNULL)
 
 
-def _submit(jobs: int, *when: When) -> None:
+def _submit(jobs: int, name: str, *when: When) -> None:
+    handler = app.handlers[name]
     with Client.open(os.environ["BENCH_STORE"]) as client:
         for first in range(0, jobs, CHUNK):
-            calls = [noop.call(**ARGS) for _ in range(min(CHUNK, jobs - first))]
+            calls = [handler.call(**ARGS) for _ in range(min(CHUNK, jobs - first))]
             client.submit_many([(call, *when) for call in calls] if when else calls)
 
 
-def enqueue(jobs: int) -> None:
-    """Submit jobs that are due now."""
-    _submit(jobs)
+def enqueue(jobs: int, name: str) -> None:
+    """Submit jobs of a handler that are due now."""
+    _submit(jobs, name)
+
+
+def single(jobs: int) -> None:
+    """Submit one job at a time."""
+    with Client.open(os.environ["BENCH_STORE"]) as client:
+        for _ in range(jobs):
+            client.submit(noop.call(**ARGS))
 
 
 def schedule(jobs: int, moment: float) -> None:
     """Submit jobs for one time."""
-    _submit(jobs, at(datetime.fromtimestamp(moment, UTC)))
+    _submit(jobs, "noop", at(datetime.fromtimestamp(moment, UTC)))

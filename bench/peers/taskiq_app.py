@@ -7,6 +7,7 @@ import os
 import time
 
 import uvloop
+from effect import ainsert_row
 from tally import ARGS, handled
 from taskiq.serializers import ORJSONSerializer
 from taskiq_aio_pika import AioPikaBroker
@@ -31,6 +32,16 @@ async def noop(a: int, b: str) -> None:
     handled()
 
 
+@broker.task(task_name="insert")
+async def insert(a: int, b: str) -> None:
+    """Insert a row."""
+    await ainsert_row(a, b)
+    handled()
+
+
+HANDLERS = {"noop": noop, "insert": insert}
+
+
 async def _declare() -> None:
     await broker.startup()
     await broker.shutdown()
@@ -41,7 +52,7 @@ def prepare() -> None:
     uvloop.run(_declare())
 
 
-async def _send(jobs: int, at: float | None) -> None:
+async def _send(jobs: int, at: float | None, name: str = "noop", window: int = WINDOW) -> None:
     await broker.startup()
     left = jobs
 
@@ -49,16 +60,21 @@ async def _send(jobs: int, at: float | None) -> None:
         nonlocal left
         while left > 0:
             left -= 1
-            call = noop if at is None else noop.kicker().with_labels(delay=round(at - time.time(), 3))
+            call = HANDLERS[name] if at is None else noop.kicker().with_labels(delay=round(at - time.time(), 3))
             await call.kiq(**ARGS)
 
-    await asyncio.gather(*(some() for _ in range(WINDOW)))
+    await asyncio.gather(*(some() for _ in range(window)))
     await broker.shutdown()
 
 
-def enqueue(jobs: int) -> None:
-    """Submit jobs that are due now."""
-    uvloop.run(_send(jobs, None))
+def enqueue(jobs: int, name: str) -> None:
+    """Submit jobs of a handler that are due now."""
+    uvloop.run(_send(jobs, None, name))
+
+
+def single(jobs: int) -> None:
+    """Submit one job at a time."""
+    uvloop.run(_send(jobs, None, window=1))
 
 
 def schedule(jobs: int, at: float) -> None:

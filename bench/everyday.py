@@ -1,0 +1,276 @@
+"""Measure everyday work: handlers with an effect, single submits and isolated runs, each in turns with its baseline.
+
+    shape                    what it does                                             baseline
+    noop                     a handler that does nothing
+    write                    one insert with `ctx.write`                              noop
+    write_failing            the same, and one insert in a hundred fails              write
+    bare_transaction         an insert and a fenced move to a history, without Rota
+    transaction              one insert in `ctx.transaction()`                        bare_transaction
+    atransaction             the same in an async handler                             bare_transaction
+    transaction_shared       an update of one of 50 rows in `ctx.transaction()`
+    write_shared             the same with `ctx.write`                                transaction_shared
+    bare_submit              one insert at a time, without Rota
+    submit                   one `client.submit` at a time                            bare_submit
+    bare_submit_in_transaction, submit_in_transaction: the same pair, each call in a transaction of the caller
+    isolated_before          `isolated` with the workers of --before
+    isolated                 the first isolated runs of two new workers               isolated_before
+
+Each measurement has a new database. Handlers run on one scheduler and two new workers with default settings. Their jobs become due
+with one commit, and the store's clock runs from the first claim to the last end. The benchmark fails if an effect is missing or
+double. A ratio is the median of the ratios of the rounds.
+
+    make bench BENCH=everyday
+    make bench BENCH="everyday --shapes write,submit"      only these shapes and their baselines
+    make bench BENCH="everyday --shapes isolated --before ../other-checkout/.venv/bin/rota"
+"""
+
+from __future__ import annotations
+
+import json
+import multiprocessing as mp
+import random
+import time
+import uuid
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, nullcontext
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+import everyday_app
+import psycopg
+from common import PATIENCE, ROTA, Bench, Report, Size, chosen, open_bench, parse, rounds, spread
+from rota import Client
+from usage import peak_mb
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Callable, Sequence
+    from multiprocessing.synchronize import Barrier
+
+NAME = "rota_bench_everyday"
+WORKERS = 2
+THREADS = 16
+"""The threads of each process in `bare_transaction`, as many as a worker has by default."""
+SHARED_ROWS = 50
+WARM_UP = 100
+"""The number of jobs or calls before the clock starts. They open connections and prepare statements."""
+TABLES = f"""
+create table effect (n int check (n >= 0));
+create table shared (id int primary key, total int not null default 0);
+insert into shared select generate_series(0, {SHARED_ROWS - 1});
+create table bare_job (id uuid primary key, due timestamptz, handler text, args jsonb);
+create index on bare_job (due);
+create table bare_run (id int primary key, fence int, args jsonb);
+create table bare_history (like bare_run including all, ended_at timestamptz default clock_timestamp());
+"""
+BARE_SUBMIT = "insert into bare_job values (%s, now(), 'noop', %s)"
+BARE_COMPLETE = """
+with ended as (delete from bare_run where id = %s and fence = 1 returning *) insert into bare_history select * from ended
+"""
+BARE_RATE = "select (count(*) - 1) / extract(epoch from max(ended_at) - min(ended_at))::float8 from bare_history"
+ENDS = """
+select count(*) filter (where succeeded), count(*) filter (where not succeeded), sum(attempt - 1)::int,
+       extract(epoch from max(ended_at) - min(claimed_at))::float8
+from (select outcome = 'succeeded' as succeeded, attempt, claimed_at, ended_at from rota.history
+      union all select false, attempt, claimed_at, died_at from rota.dead) ends
+"""
+LIVE = "select count(*) from rota.member where state = 'live'"
+
+Figures = dict[str, float]
+
+
+def check(what: str, found: object, expected: object) -> None:
+    """End the benchmark if a result is wrong, because its speed would mean nothing."""
+    if found != expected:
+        raise SystemExit(f"bench: wrong {what}: expected {str(expected)[:300]}, found {str(found)[:300]}")
+
+
+def check_inserts(bench: Bench, numbers: Sequence[int]) -> None:
+    """Check that each number that the table accepts was inserted exactly once."""
+    found = Counter(n for (n,) in bench.db.execute("select n from effect"))
+    expected = Counter(n for n in numbers if n >= 0)
+    check("effects (missing, surplus)", (list(expected - found), list(found - expected)), ([], []))
+
+
+def check_updates(bench: Bench, numbers: Sequence[int]) -> None:
+    """Check that each shared row has counted each of its jobs exactly once."""
+    found = dict(bench.db.execute("select id, total from shared where total > 0").fetchall())
+    check("totals", found, dict(Counter(numbers)))
+
+
+def some_negative(jobs: int) -> list[int]:
+    """Return different numbers, of which one in a hundred is negative."""
+    return [-n if n % 100 == 50 else n for n in range(jobs)]
+
+
+def shared_rows(jobs: int) -> list[int]:
+    """Return the ids of shared rows in random order, so that groups of runs meet the rows in different orders."""
+    return random.Random(jobs).choices(range(SHARED_ROWS), k=jobs)
+
+
+def handled(  # noqa: PLR0913 - the ways in which shapes differ
+    bench: Bench,
+    jobs: int,
+    *,
+    handler: str,
+    draw: Callable[[int], Sequence[int]] = range,
+    verify: Callable[[Bench, Sequence[int]], None] | None = check_inserts,
+    worker: str = ROTA,
+) -> Figures:
+    """Measure jobs of a handler. `draw` returns their arguments, and `verify` checks their effects."""
+    warm_up, numbers = draw(WARM_UP), draw(jobs)
+    bench.env["ROTA_APP"] = "everyday_app:app"
+    if min(numbers) < 0:
+        bench.env["ROTA_LOG_LEVEL"] = "critical"  # these failures are expected
+    with ExitStack() as members:
+        members.enter_context(bench.member("scheduler"))
+        pids = [members.enter_context(bench.member("worker", program=worker)) for _ in range(WORKERS)]
+        bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
+        run_jobs(bench, "noop" if handler == "isolated" else handler, warm_up)
+        bench.db.execute("delete from rota.history; delete from rota.dead")
+        run_jobs(bench, handler, numbers)
+        peak = max(map(peak_mb, pids))
+    succeeded, failed, repeated, seconds = bench.db.execute(ENDS).fetchall()[0]
+    failing = sum(n < 0 for n in numbers)
+    check(f"ends of {handler} (succeeded, failed)", (succeeded, failed), (jobs - failing, failing))
+    if verify:
+        verify(bench, [*warm_up, *numbers])
+    return {"per_s": jobs / seconds, "extra_attempts": repeated, "worker_peak_mb": peak}
+
+
+def run_jobs(bench: Bench, handler: str, numbers: Sequence[int]) -> None:
+    """Submit a job for each number, all with one commit, and wait for their ends."""
+    call = everyday_app.app.handlers[handler].call
+    with Client.open(bench.store) as client, bench.db.transaction():
+        client.submit_many((call(n=n) for n in numbers), connection=bench.db)
+    bench.wait_idle()
+
+
+def bare_transaction(bench: Bench, jobs: int) -> Figures:
+    """Measure only the transactions of the jobs, with as many processes and threads as the workers have."""
+    bench.db.execute("insert into bare_run select generate_series(0, %s - 1), 1, '{}'", [jobs])
+    context = mp.get_context("fork")
+    connected = context.Barrier(WORKERS * THREADS, timeout=PATIENCE)
+    processes = [
+        context.Process(target=_bare_worker, args=(bench.store, range(n, jobs, WORKERS), connected), daemon=True)
+        for n in range(WORKERS)
+    ]
+    for process in processes:
+        process.start()
+    for process in processes:
+        process.join()
+    check_inserts(bench, range(jobs))
+    return {"per_s": bench.value(BARE_RATE)}
+
+
+def _bare_worker(store: str, numbers: range, connected: Barrier) -> None:
+    todo = iter(numbers)
+
+    def complete(_: int) -> None:
+        with psycopg.connect(store, autocommit=True) as db:
+            connected.wait()
+            for n in todo:
+                with db.transaction():
+                    db.execute("insert into effect values (%s)", [n])
+                    db.execute(BARE_COMPLETE, [n])
+
+    with ThreadPoolExecutor(THREADS) as threads:
+        list(threads.map(complete, range(THREADS)))
+
+
+def submitted(bench: Bench, jobs: int, *, bare: bool = False, inside: bool = False) -> Figures:
+    """Measure one submit or bare insert after the other. `inside` puts each into a transaction of the caller."""
+    db = bench.db
+    with Client.open(bench.store) as client:
+        for count in (WARM_UP, jobs):
+            begun = time.monotonic()
+            for n in range(count):
+                with db.transaction() if inside else nullcontext():
+                    if bare:
+                        db.execute(BARE_SUBMIT, [uuid.uuid4(), json.dumps({"n": n})])
+                    else:
+                        client.submit(everyday_app.noop.call(n=n), connection=db if inside else None)
+            seconds = time.monotonic() - begun
+    check("number of jobs", bench.value(f"select count(*) from {'bare_job' if bare else 'rota.job'}"), WARM_UP + jobs)
+    return {"per_s": jobs / seconds}
+
+
+@dataclass(frozen=True)
+class Shape:
+    """One kind of work, with its number of jobs and the name of its baseline."""
+
+    measure: Callable[[Bench, int], Figures]
+    jobs: int
+    baseline: str | None = None
+
+
+def all_shapes(options: argparse.Namespace) -> dict[str, Shape]:
+    """Return the shapes in the order of a round, in which each follows its baseline."""
+    many, few = options.jobs, options.singles
+    shared = partial(handled, draw=shared_rows, verify=check_updates)
+    isolated = partial(handled, handler="isolated", verify=None)
+    before = {"isolated_before": Shape(partial(isolated, worker=options.before), options.isolated)}
+    return {
+        "noop": Shape(partial(handled, handler="noop", verify=None), many),
+        "write": Shape(partial(handled, handler="write"), many, "noop"),
+        "write_failing": Shape(partial(handled, handler="write_failing", draw=some_negative), many // 2, "write"),
+        "bare_transaction": Shape(bare_transaction, few),
+        "transaction": Shape(partial(handled, handler="transaction"), few, "bare_transaction"),
+        "atransaction": Shape(partial(handled, handler="atransaction"), few, "bare_transaction"),
+        "transaction_shared": Shape(partial(shared, handler="transaction_shared"), few),
+        "write_shared": Shape(partial(shared, handler="write_shared"), few, "transaction_shared"),
+        "bare_submit": Shape(partial(submitted, bare=True), few),
+        "submit": Shape(submitted, few, "bare_submit"),
+        "bare_submit_in_transaction": Shape(partial(submitted, bare=True, inside=True), few),
+        "submit_in_transaction": Shape(partial(submitted, inside=True), few, "bare_submit_in_transaction"),
+        **(before if options.before else {}),
+        "isolated": Shape(isolated, options.isolated, "isolated_before" if options.before else None),
+    }
+
+
+def summary(name: str, baseline: str | None, results: Sequence[dict[str, Figures]]) -> dict[str, object]:
+    """Return the row of a shape. `results` has the figures of each round, by shape."""
+    own = [each[name] for each in results]
+    row: dict[str, object] = {"shape": name, "per_s": spread(figures["per_s"] for figures in own)}
+    if baseline is not None and baseline in results[0]:
+        row |= {"of": baseline, "ratio": spread((each[name]["per_s"] / each[baseline]["per_s"] for each in results), 3)}
+    if "worker_peak_mb" in own[0]:
+        row["extra_attempts"] = sum(figures["extra_attempts"] for figures in own)
+        row["worker_peak_mb"] = round(max(figures["worker_peak_mb"] for figures in own), 1)
+    return row
+
+
+def main() -> None:
+    """Parse the options and measure."""
+    options = parse(
+        __doc__,
+        jobs=Size(20_000, 20_000, 400, "number of jobs for noop and write; write_failing gets half"),
+        singles=Size(2_000, 2_000, 100, "number of jobs for the other shapes"),
+        isolated=Size(200, 200, 20, "number of isolated runs"),
+        rounds=Size(5, 1, 1, "number of rounds"),
+        minutes=Size(20.0, 20.0, 20.0, "time limit: no round starts that would end later"),
+        shapes=Size("all", "all", "all", "shapes to measure, each with its baseline"),
+        before=Size("", "", "", "the program `rota` of another version, as the baseline of isolated"),
+    )
+    shapes = all_shapes(options)
+    wanted = list(shapes) if options.shapes == "all" else chosen("--shapes", options.shapes, list(shapes))
+    baselines = [shapes[name].baseline for name in wanted]
+    shapes = {name: shape for name, shape in shapes.items() if name in wanted or name in baselines}
+    report = Report("everyday", options)
+    results: list[dict[str, Figures]] = []
+    for _ in rounds(options, report):
+        results.append({})
+        for name, shape in shapes.items():
+            with open_bench(name=NAME) as bench:
+                bench.db.execute(TABLES)
+                results[-1][name] = figures = shape.measure(bench, shape.jobs)
+            report.log(f"{name} of {shape.jobs:,}: { ({key: round(value, 1) for key, value in figures.items()}) }")
+    for name, shape in shapes.items():
+        report.add("jobs/s", **summary(name, shape.baseline, results))
+    report.show()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,60 @@
+"""The handlers of bench/everyday.py. They have their own module, so that the workers of other benchmarks do not import SQLAlchemy."""
+
+from __future__ import annotations
+
+from rota import App, Context, Retry
+from sqlalchemy import text
+
+app = App("everyday")
+INSERT = "insert into effect values (:n)"
+UPDATE = "update shared set total = total + 1 where id = :n"
+_INSERT, _UPDATE = text(INSERT), text(UPDATE)
+
+
+@app.handler
+def noop(n: int) -> None:
+    """Do nothing."""
+
+
+@app.handler(isolate="process")
+def isolated(n: int) -> None:
+    """Do nothing, in a separate process."""
+
+
+@app.handler
+def write(ctx: Context, n: int) -> None:
+    """Insert a row with `ctx.write`."""
+    ctx.write(INSERT, {"n": n})
+
+
+@app.handler(retry=Retry(attempts=1))
+def write_failing(ctx: Context, n: int) -> None:
+    """Like `write`, but without retries. The table refuses a negative number."""
+    ctx.write(INSERT, {"n": n})
+
+
+@app.handler
+def write_shared(ctx: Context, n: int) -> None:
+    """Update a shared row with `ctx.write`."""
+    ctx.write(UPDATE, {"n": n})
+
+
+@app.handler
+def transaction(ctx: Context, n: int) -> None:
+    """Insert a row in the run's transaction."""
+    with ctx.transaction() as connection:
+        connection.execute(_INSERT, {"n": n})
+
+
+@app.handler
+async def atransaction(ctx: Context, n: int) -> None:
+    """Insert a row in the run's transaction, as an async handler."""
+    async with ctx.transaction() as connection:
+        await connection.execute(_INSERT, {"n": n})
+
+
+@app.handler
+def transaction_shared(ctx: Context, n: int) -> None:
+    """Update a shared row in the run's transaction."""
+    with ctx.transaction() as connection:
+        connection.execute(_UPDATE, {"n": n})
