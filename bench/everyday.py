@@ -96,7 +96,7 @@ def check_inserts(bench: Bench, numbers: Sequence[int]) -> None:
 
 def check_updates(bench: Bench, numbers: Sequence[int]) -> None:
     """Check that each shared row has counted each of its jobs exactly once."""
-    found = dict(bench.db.execute("select id, total from shared where total > 0").fetchall())
+    found: dict[int, int] = dict(bench.db.execute("select id, total from shared where total > 0").fetchall())
     check("totals", found, dict(Counter(numbers)))
 
 
