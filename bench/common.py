@@ -151,9 +151,12 @@ class Bench:
         self._members: list[subprocess.Popen[bytes]] = []
 
     @contextmanager
-    def member(self, *command: str, program: str = ROTA) -> Iterator[int]:
-        """Run a member while the context is active. Yields its pid. If the member exits early, the next `wait` fails."""
-        process = subprocess.Popen([program, *command], env=self.env)
+    def member(self, *command: str, program: str = ROTA, quiet: bool = False) -> Iterator[int]:
+        """Run a member while the context is active. Yields its pid. If the member exits early, the next `wait` fails.
+
+        `program` is the `rota` to run, and `quiet` discards the member's log.
+        """
+        process = subprocess.Popen([program, *command], env=self.env, stderr=subprocess.DEVNULL if quiet else None)
         self._members.append(process)
         try:
             yield process.pid

@@ -15,9 +15,9 @@
     isolated_before          `isolated` with the workers of --before
     isolated                 the first isolated runs of two new workers               isolated_before
 
-Each measurement has a new database. Handlers run on one scheduler and two new workers with default settings. Their jobs become due
-with one commit, and the store's clock runs from the first claim to the last end. The benchmark fails if an effect is missing or
-double. A ratio is the median of the ratios of the rounds.
+Each round has a new database, and each measurement begins with empty tables. Handlers run on one scheduler and two new workers with
+default settings. Their jobs become due with one commit, and the store's clock runs from the first claim to the last end. The benchmark
+fails if an effect is missing or double. A ratio is the median of the ratios of the rounds.
 
     make bench BENCH=everyday
     make bench BENCH="everyday --shapes write,submit"      only these shapes and their baselines
@@ -56,7 +56,9 @@ THREADS = 16
 SHARED_ROWS = 50
 WARM_UP = 100
 """The number of jobs or calls before the clock starts. They open connections and prepare statements."""
-TABLES = f"""
+EMPTY_TABLES = f"""
+truncate rota.job, rota.run, rota.history, rota.dead;
+drop table if exists effect, shared, bare_job, bare_run, bare_history;
 create table effect (n int check (n >= 0));
 create table shared (id int primary key, total int not null default 0);
 insert into shared select generate_series(0, {SHARED_ROWS - 1});
@@ -121,19 +123,19 @@ def handled(  # noqa: PLR0913 - the ways in which shapes differ
 ) -> Figures:
     """Measure jobs of a handler. `draw` returns their arguments, and `verify` checks their effects."""
     warm_up, numbers = draw(WARM_UP), draw(jobs)
+    failing = sum(n < 0 for n in numbers)
     bench.env["ROTA_APP"] = "everyday_app:app"
-    if min(numbers) < 0:
-        bench.env["ROTA_LOG_LEVEL"] = "critical"  # these failures are expected
     with ExitStack() as members:
         members.enter_context(bench.member("scheduler"))
-        pids = [members.enter_context(bench.member("worker", program=worker)) for _ in range(WORKERS)]
+        pids = [
+            members.enter_context(bench.member("worker", program=worker, quiet=failing > 0)) for _ in range(WORKERS)
+        ]
         bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
         run_jobs(bench, "noop" if handler == "isolated" else handler, warm_up)
         bench.db.execute("delete from rota.history; delete from rota.dead")
         run_jobs(bench, handler, numbers)
         peak = max(map(peak_mb, pids))
     succeeded, failed, repeated, seconds = bench.db.execute(ENDS).fetchall()[0]
-    failing = sum(n < 0 for n in numbers)
     check(f"ends of {handler} (succeeded, failed)", (succeeded, failed), (jobs - failing, failing))
     if verify:
         verify(bench, [*warm_up, *numbers])
@@ -262,11 +264,11 @@ def main() -> None:
     results: list[dict[str, Figures]] = []
     for _ in rounds(options, report):
         results.append({})
-        for name, shape in shapes.items():
-            with open_bench(name=NAME) as bench:
-                bench.db.execute(TABLES)
+        with open_bench(name=NAME) as bench:
+            for name, shape in shapes.items():
+                bench.db.execute(EMPTY_TABLES)
                 results[-1][name] = figures = shape.measure(bench, shape.jobs)
-            report.log(f"{name} of {shape.jobs:,}: { ({key: round(value, 1) for key, value in figures.items()}) }")
+                report.log(f"{name} of {shape.jobs:,}: { ({key: round(value, 1) for key, value in figures.items()}) }")
     for name, shape in shapes.items():
         report.add("jobs/s", **summary(name, shape.baseline, results))
     report.show()
