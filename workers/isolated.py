@@ -44,7 +44,7 @@ IDLE_SECONDS = 60.0
 """The time after which an idle process ends."""
 START_SECONDS = 60.0
 """The time limit for a process to load the app."""
-DOUBLE_SECONDS = 1.0
+DOUBLE_SECONDS = 2.0
 """The number of processes that may start at a time doubles whenever an attempt has waited this much longer."""
 CLOSE_SECONDS = 3.0
 """The time that a stopping worker waits for processes that are still loading the app, before it kills them."""
