@@ -28,7 +28,12 @@ select job_id from rota.history where job_id = any(%s::uuid[]) and outcome in ('
 """
 UNWANTED_EFFECTS = """
 select h.job_id from rota.history h join demo_effect e on e.job = h.job_id and e.tick = h.scheduled_for
-where h.outcome in ('cancelled', 'expired')
+where h.outcome in ('cancelled', 'expired') union all
+select job_id from rota.history where outcome in ('cancelled', 'expired') and job_id in (select job from demo_part)
+"""
+MISSING_PARTS = """
+select distinct owed.job from unnest(%s::uuid[], %s::int[]) as owed (job, parts), generate_series(0, parts - 1) as n
+where owed.job in (select job from demo_effect) and not exists (select from demo_part p where p.job = owed.job and p.part = n)
 """
 LATENESS = """
 select percentile_cont(array[0.5, 0.99]) within group (order by extract(epoch from begun_at - due_at) * 1000)
@@ -46,6 +51,8 @@ class Acknowledged:
         self.broken: dict[str, str] = {}
         self.optional: dict[str, str] = {}
         """Jobs that will be cancelled or may expire. Each owes its effect or a history row with the reason."""
+        self.parts: dict[str, int] = {}
+        """The number of rows in `demo_part` that a job owes together with its effect."""
         self.schedules: dict[str, str] = {}
         self.steps: dict[str, float] = {}
         """Seconds between the ticks of a schedule, by its key. For cron schedules, they divide the minute."""
@@ -95,7 +102,7 @@ class Accounts:
         return len(self.lost_jobs()) + self._unwritten_ticks() + sum(len(self.gaps(job)) for job in self.acks.schedules)
 
     def lost_jobs(self) -> list[str]:
-        """Return the ids of acknowledged one-off jobs without an effect."""
+        """Return the ids of acknowledged one-off jobs without an effect, or without one of its parts."""
         missing: list[str] = []
         for table, owed in (
             ("demo_effect", {**self.acks.effects, **self.acks.broken}),
@@ -103,6 +110,8 @@ class Accounts:
         ):
             found = {(str(job), key) for job, key in self.rows(f"select job, key from {table}")}
             missing += [job for job, key in owed.items() if (job, key) not in found]
+        parts = dict(self.acks.parts)
+        missing += [str(job) for (job,) in self.rows(MISSING_PARTS, list(parts), list(parts.values()))]
         optional = list(self.acks.optional)
         ended = {str(job) for (job,) in self.rows(ENDED_AS_ALLOWED, optional, optional)}
         return missing + [job for job in optional if job not in ended]
@@ -161,6 +170,7 @@ class Accounts:
             "effects": self.effects(),
             "lost": self.lost() + len(self.acks.errors),
             "duplicate_effects": self.value("select count(*) - count(distinct (job, tick)) from demo_effect")
+            + self.value("select count(*) - count(distinct (job, part)) from demo_part")
             + len(self.unwanted_effects()),
             "plain_reruns": self.value("select count(*) - count(distinct (job, tick)) from demo_plain"),
             "retried": self.value(errors) - self.died,

@@ -1,7 +1,8 @@
 """The demo app: handlers for `make demo STACK=servers`, `make up` and experiments.
 
 Create its tables with `python app.py`, and run it with `rota worker app:app` and this folder on the path. Most handlers insert
-a row into `demo_effect`. That table deliberately has no unique key, so a run with two effects shows.
+a row into `demo_effect`. That table deliberately has no unique key, so a run with two effects shows. The same holds for `demo_part`,
+which gets the numbered rows of handlers that write more than one.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import psycopg
-from rota import App, Breaker, Context, Limit, Retry, Snooze
+from rota import App, Breaker, Context, Limit, NoRetry, Retry, Snooze, Unreachable
 
 if TYPE_CHECKING:
     import sqlalchemy as sa
@@ -31,11 +32,14 @@ create table if not exists public.demo_plain (
   key text not null, job uuid not null, tick timestamptz not null, attempt integer not null, fence bigint not null,
   time timestamptz not null default clock_timestamp());
 create table if not exists public.demo_seen (job uuid not null, tick timestamptz not null, fence bigint not null);
+create table if not exists public.demo_part (job uuid not null, part integer not null);
 """
 INSERT = (
     "insert into demo_effect (key, job, tick, attempt, fence) "
     "values (%(key)s, %(job)s, %(tick)s, %(attempt)s, %(fence)s)"
 )
+WRITE = "insert into demo_effect (key, job, tick, attempt, fence) values (:key, :job, :tick, :attempt, :fence)"
+WRITE_PART = "insert into demo_part (job, part) values (:job, :part)"
 
 
 def prepare(store_url: str) -> None:
@@ -224,6 +228,71 @@ def careful_effect(ctx: Context, key: str, hold: float) -> None:
             ).fetchone()
             if newest is None or newest[0] <= ctx.fence:
                 insert(connection, ctx, key)
+
+
+def write(ctx: Context, key: str, parts: int) -> None:
+    """Record the effect and all parts but the first. A job that follows writes that one."""
+    ctx.write(WRITE, row(ctx, key))
+    ctx.follow(first_part.call(ctx.job_id))
+    ctx.write(WRITE_PART, [{"job": ctx.job_id, "part": part} for part in range(1, parts)])
+
+
+@app.handler
+async def first_part(ctx: Context, job: str) -> None:
+    """Write the first part of another job."""
+    ctx.write(WRITE_PART, {"job": job, "part": 0})
+
+
+@app.handler
+def written_effect(ctx: Context, key: str, parts: int, hold: float = 0.0) -> None:
+    """Record the effect and its parts, then hold on for `hold` seconds. They commit together with the writes of other runs."""
+    write(ctx, key, parts)
+    time.sleep(hold)
+
+
+@app.handler
+async def awritten_effect(ctx: Context, key: str, parts: int, hold: float = 0.0) -> None:
+    """Do the same as `written_effect` in an async handler."""
+    write(ctx, key, parts)
+    await asyncio.sleep(hold)
+
+
+@app.handler(isolate="process", timeout="60s")
+def isolated_written_effect(ctx: Context, key: str, parts: int) -> None:
+    """Do the same as `written_effect` in a separate process, which commits its writes alone."""
+    write(ctx, key, parts)
+
+
+@app.handler(retry=quick)
+async def miswritten_effect(ctx: Context, key: str, parts: int) -> None:
+    """Record the effect and its parts. In the first attempt, the database refuses one more statement, which undoes them."""
+    write(ctx, key, parts)
+    if ctx.attempt == 1:
+        ctx.write(WRITE_PART, {"job": ctx.job_id, "part": None})
+
+
+@app.handler
+def portioned_effect(ctx: Context, key: str, parts: int, hold: float, dies_after: int = 0) -> None:
+    """Commit each part with a checkpoint, `hold` seconds after writing it, then have the effect.
+
+    After `dies_after` parts, the run is dead until it is redriven. The handler tries to go on after an outage, which Rota has to
+    refuse if the answer to a commit was lost.
+    """
+    while (part := ctx.last_checkpoint or 0) < parts:
+        try:
+            commit_part(ctx, part, hold)
+        except Unreachable:
+            commit_part(ctx, part, hold)
+        if part + 1 == dies_after:
+            raise NoRetry(f"planned death after {dies_after} parts: redrive the run")
+    ctx.write(WRITE, row(ctx, key))
+
+
+def commit_part(ctx: Context, part: int, hold: float) -> None:
+    """Commit one part with the number of the next one."""
+    with ctx.transaction(checkpoint=part + 1) as connection:
+        connection.exec_driver_sql("insert into demo_part (job, part) values (%s, %s)", (ctx.job_id, part))
+        time.sleep(hold)
 
 
 if __name__ == "__main__":

@@ -26,7 +26,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from embedded_app import TABLE, effect
+from embedded_app import TABLE, effect, written_effect
 from progress import Progress
 from rota import Client, after, every
 from rota.sched.base.errors import Unreachable
@@ -133,7 +133,8 @@ class Embedded:
             self._surely(lambda: client.submit(effect.call(key="every-2"), every(2), name="every-2"))
             while time.monotonic() < end:
                 for n in range(self.submitted, self.submitted + BATCH):
-                    call = effect.call(key=f"job-{n}", fails=int(n % 10 == 0), hold=0.5 if n % 7 == 0 else 0.0)
+                    handler = written_effect if n % 4 < 2 else effect
+                    call = handler.call(key=f"job-{n}", fails=int(n % 10 == 0), hold=0.5 if n % 7 == 0 else 0.0)
                     self._surely(partial(client.submit, call, after(n % 3), key=f"job-{n}"))
                 self.submitted += BATCH
                 time.sleep(0.5)

@@ -42,7 +42,7 @@ def create(db: psycopg.Connection) -> None:
 def grant(db: psycopg.Connection) -> None:
     """Let the workers use the tables of Rota and of the demo app."""
     db.execute(GRANTS)
-    db.execute("grant select, insert on demo_effect, demo_plain, demo_seen to rota_worker")
+    db.execute("grant select, insert on demo_effect, demo_plain, demo_seen, demo_part to rota_worker")
 
 
 if __name__ == "__main__":

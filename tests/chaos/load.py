@@ -42,6 +42,8 @@ def record(acks: Acknowledged, job: Job, job_id: str) -> None:
         kind = acks.optional
     else:
         kind = {"plain": acks.plain, "broken": acks.broken, "poison": acks.broken}.get(job.handler, acks.effects)
+    if "parts" in job.args:
+        acks.parts[job_id] = job.args["parts"]
     acks.record(kind, [job_id], [job.key])
     if job.cancel is not None:
         acks.to_cancel.put((time.monotonic() + job.cancel, job_id))

@@ -47,20 +47,22 @@ class Kind:
     earliest: float = 2.0
 
 
+WRITERS = {"written_effect": 1, "awritten_effect": 3, "portioned_effect": 1}
+"""Bait that has pending writes, or is between two checkpoints, when the fault strikes."""
 KINDS = {
-    "kill_worker": Kind("kills", 8, {"careful_effect": 8}),
+    "kill_worker": Kind("kills", 8, {"careful_effect": 8, **WRITERS}),
     "kill_scheduler": Kind("kills", 8, {"effect": 60}),
-    "deploy": Kind("kills", 2, {"careful_effect": 6}),
+    "deploy": Kind("kills", 2, {"careful_effect": 6, **WRITERS}),
     # The handlers are slow, so that the second attempt is still running when the frozen worker wakes up and tries to write.
-    "freeze_worker": Kind("stalls", 4, {"careful_effect": 12}, hold=(3.0, 5.0)),
+    "freeze_worker": Kind("stalls", 4, {"careful_effect": 12, "awritten_effect": 4}, hold=(3.0, 5.0)),
     "freeze_scheduler": Kind("stalls", 3, {"effect": 60}),
     "clock_worker": Kind("stalls", 2, {"careful_effect": 12, "hanging_effect": 4}),
     "clock_scheduler": Kind("stalls", 2, {"effect": 60}),
-    "postgres": Kind("servers", 4, {"careful_effect": 6}),
-    "disk_full": Kind("servers", 2, {"careful_effect": 6, "effect": 6}),
+    "postgres": Kind("servers", 4, {"careful_effect": 6, **WRITERS}),
+    "disk_full": Kind("servers", 2, {"careful_effect": 6, "effect": 6, **WRITERS}),
     "broker": Kind("servers", 2, {"careful_effect": 6}, earliest=QUEUES_OLD),
     "cluster": Kind("servers", 6, {"careful_effect": 6}, earliest=QUEUES_OLD),
-    "cut": Kind("wire", 16, {"careful_effect": 4}),
+    "cut": Kind("wire", 16, {"careful_effect": 4, **WRITERS}),
     "duplicate": Kind("wire", 8, {"effect": 30}),
     "delay": Kind("wire", 6, {"effect": 20}),
 }
@@ -153,8 +155,13 @@ def _fault(rng: random.Random, kind: str, number: int, at: float) -> Fault:
 
 
 HANDLERS = {
-    "effect": 46,
-    "aeffect": 13,
+    "effect": 26,
+    "aeffect": 10,
+    "written_effect": 8,
+    "awritten_effect": 8,
+    "miswritten_effect": 4,
+    "isolated_written_effect": 1,
+    "portioned_effect": 2,
     "flaky_effect": 10,
     "limited_effect": 8,
     "careful_effect": 8,
@@ -192,9 +199,12 @@ def _batches(seed: int, seconds: float, jobs: int) -> tuple[Batch, ...]:
 
 
 def _fate(rng: random.Random, job: Job) -> Job:
-    """Let some jobs be cancelled or expire. `plain` may have two effects and `broken` has none at first, so both are exempt."""
+    """Let some jobs be cancelled or expire.
+
+    `plain` may have two effects, `broken` has none at first, and `portioned_effect` would keep some parts, so these are exempt.
+    """
     fate = rng.random()
-    if job.handler in {"plain", "broken"}:
+    if job.handler in {"plain", "broken", "portioned_effect"}:
         return job
     if fate < CANCELLED:
         return replace(job, cancel=round(rng.choice((0.0, 1.0)) * rng.uniform(0, 4), 2))
@@ -216,6 +226,12 @@ def _job(rng: random.Random, key: str, handler: str, hold: tuple[float, float] =
     elif handler == "paged_effect":
         args["pages"] = rng.randint(5, 20)
         args["hold"] = 1.0
+    elif handler in {"written_effect", "awritten_effect"}:
+        args |= {"parts": rng.randint(1, 5), "hold": round(rng.choice((0.0, 1.0)) * rng.uniform(*hold), 2)}
+    elif handler in {"miswritten_effect", "isolated_written_effect"}:
+        args["parts"] = rng.randint(1, 5)
+    elif handler == "portioned_effect":
+        args |= {"parts": rng.randint(10, 30), "hold": 0.05, "dies_after": rng.choice((0, 5))}
     elif handler == "plain":
         args["hold"] = round(rng.choice((0.0, 0.0, 1.0)) * rng.random(), 2)
     return Job(key, handler, rng.choice(QUEUES), args, rng.choice((0.0, 0.0, 1.0, 3.0)) * round(rng.random(), 2))

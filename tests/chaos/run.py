@@ -9,6 +9,7 @@ In these cases, the logs are kept.
 
 The last line of output is one JSON object. In addition to the demo's figures, it has:
 
+    parts                   rows that handlers wrote beside their effects: by ctx.write, by jobs of ctx.follow, and in portions
     ticks                   ticks that the schedules owed
     faults                  for each kind, the number of faults (n), and of those that hit runs in flight (in_flight)
     most_limited            the most runs that were active at a time under a limit of three
@@ -77,6 +78,7 @@ TABLES = {
     "demo_effect": "job",
     "demo_plain": "job",
     "demo_seen": "job",
+    "demo_part": "job",
 }
 """Tables that may have rows about a job, and the column with the job's id."""
 DEAD = """
@@ -286,6 +288,7 @@ class Run:
         return {
             **self.accounts.figures(),
             "seed": self.plan.seed,
+            "parts": self.accounts.value("select count(*) from demo_part"),
             "ticks": self.accounts.ticks(),
             "faults": {kind: {"n": n, "in_flight": in_flight[kind]} for kind, n in sorted(hits.items())},
             "most_limited": self._most_active["limited_effect"],
@@ -314,6 +317,9 @@ class Run:
     def explain(self) -> None:
         """Print everything the store has about lost jobs and duplicate effects."""
         twice = self.world.database.rows("select job::text from demo_effect group by job, tick having count(*) > 1")
+        twice += self.world.database.rows(
+            "select distinct job::text from demo_part group by job, part having count(*) > 1"
+        )
         gaps = {job: found for job in self.acks.schedules if (found := self.accounts.gaps(job))}
         for job in [*self.accounts.lost_jobs(), *(job for (job,) in twice), *gaps]:
             self._print_traces(job)

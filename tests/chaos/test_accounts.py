@@ -79,6 +79,27 @@ def test_a_second_effect_of_one_tick_is_a_duplicate(store, acks, accounts):
     assert accounts.figures()["duplicate_effects"] == 1
 
 
+def test_each_part_of_an_effect_is_owed_once(store, acks, accounts):
+    job, found = new_job_id(), []
+    acks.record(acks.effects, [job], ["k"])
+    acks.parts[job] = 2
+    effect(store, job, "k")
+    for part in (1, 1, 0):
+        store.execute("insert into demo_part values (%s, %s)", [job, part])
+        found.append((accounts.lost(), accounts.figures()["duplicate_effects"]))
+    assert found == [(1, 0), (1, 1), (0, 1)]
+
+
+def test_a_cancelled_job_owes_no_parts_and_may_have_none(store, acks, accounts):
+    job = new_job_id()
+    acks.record(acks.optional, [job], ["k"])
+    acks.parts[job] = 2
+    ended(store, job, NOON, "cancelled", "by a user")
+    assert (accounts.lost(), accounts.unwanted_effects()) == (0, [])
+    store.execute("insert into demo_part values (%s, 0)", [job])
+    assert accounts.unwanted_effects() == [job]
+
+
 @pytest.mark.parametrize("step", [1.0, 1.5, 0.1])
 def test_a_missing_tick_between_the_first_and_last_effect_is_lost(store, acks, accounts, step):
     job = schedule(acks, step)

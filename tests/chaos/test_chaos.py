@@ -45,6 +45,7 @@ def test_half_a_minute_of_chaos_loses_nothing_and_duplicates_nothing(chaos):
     assert 0 < figures["most_changing"] <= 3
     assert figures["versions"] > 1
     assert figures["effects"] >= figures["submitted"] > 100
+    assert figures["parts"] > 100
     assert figures["ticks"] > 10
     assert figures["guard_copies"] > 0
     # Clock faults need libfaketime, and a full disk needs root.
