@@ -61,6 +61,7 @@ class Attempt:
     error: the exception that has killed the run, until the store has its end.
     progress, checkpoint: JSON text.
     pending: the writes and jobs that commit with the run's completion.
+    joined: an open transaction has taken over pending writes.
     over: the handler has ended, so nothing more can become pending.
     unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
@@ -89,6 +90,7 @@ class Attempt:
     checkpoint: str | None = None
     unknown_after: float = 3600.0
     pending: Pending = NOTHING
+    joined: bool = False
     over: bool = False
     unsure: bool = False
 

@@ -160,4 +160,6 @@ class RunContext:
         if not self._open:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
             end = self._attempt.end("checkpoint", result=text, waits=True)
             check(self._attempt, (yield run(self._pools.store.settle([end]))))
+        for each in self._open:
+            each.replace_checkpoint(text)
         self._attempt.checkpoint = text

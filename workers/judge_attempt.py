@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rough_text
-from rota.sched.base.errors import Superseded, Unreachable, UsageError
+from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
@@ -32,6 +32,10 @@ _SUSPECT = 2
 """After so many errors, a run may be the cause of its next one (`End.hold_again`)."""
 _SHORTEST_PAUSE = 0.001
 """A pause of 0 would mean a breaker in `End.hold`."""
+_STILL_OPEN = (
+    "the handler has returned while a ctx.transaction() with its pending writes was still open: "
+    "leave the block first, also in generators, threads and tasks"
+)
 _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
 """The longest message and the longest traceback of an error that the store keeps, in characters."""
 
@@ -46,10 +50,10 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     """
     if attempt.completed:
         return _after_commit(attempt, value, error)
-    if error is None and not attempt.unsure:
+    if error is None and not (attempt.unsure or attempt.joined):
         return success(attempt, value)
     if error is None:
-        error = unsure(attempt)
+        error = unsure(attempt) if attempt.unsure else Refused(_STILL_OPEN)
     if isinstance(error, Superseded):
         return attempt.end("release")  # the store rejects this too, unless the handler raised Superseded for no reason
     if isinstance(error, Cancel):

@@ -197,14 +197,14 @@ class Pipeline:
         """Waits for messages and free slots."""
         while True:
             batch: dict[RunKey, DeliveredRun] = {}
-            for delivered in self._inbox.take(self.room()):
+            for delivered in self._inbox.take(self._worth_beginning()):
                 if delivered.key in batch:
                     self._inbox.put(delivered)  # a duplicate message, which has to wait until the first one is settled
                 elif self._messages.owns(delivered):
                     batch[delivered.key] = delivered
             if batch:
                 return batch
-            if not (self.waiting and self.room()):
+            if not (self.waiting and self._worth_beginning()):
                 self._wake.clear()
                 if self.waiting:
                     self.stirred.set()
@@ -428,6 +428,11 @@ class Pipeline:
         while self._short and self._short[0] < now - 0.1:
             self._short.popleft()
         return min(BATCH, max(0, self.settings.concurrency + len(self._short) + len(self._locked) - len(self.running)))
+
+    def _worth_beginning(self) -> int:
+        """The room, or 0 while it is so small that it should grow first. All slots are busy then, and runs that have begun wait for them."""
+        room = self.room()
+        return room if room >= min(len(self._short) // 2, BATCH // 5) else 0
 
     def _free_slots(self, attempts: list[Attempt]) -> None:
         self._locked.difference_update(attempts)

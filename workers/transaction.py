@@ -111,6 +111,11 @@ class HandlerTransaction:
             await self._in_sync(lambda _: self.open_guard().before_submit())
             return await self._pools.store.adrive(self._connection, txn)
 
+    def replace_checkpoint(self, text: str) -> None:
+        """Makes a block that has a checkpoint commit this one instead."""
+        if self._checkpoint is not None:
+            self._checkpoint = committable(text)
+
     def open_guard(self) -> Guard:
         """Raises Refused unless the handler is inside the block."""
         if self._guard is None:
@@ -157,7 +162,10 @@ class HandlerTransaction:
 
     def _write_pending(self) -> Work[None]:
         """Executes the writes of `ctx.write`, and stores the jobs of `ctx.follow`."""
-        store, pending, self._attempt.pending = self._pools.store, self._attempt.pending, NOTHING
+        store, attempt, pending = self._pools.store, self._attempt, self._attempt.pending
+        if pending is NOTHING:
+            return
+        attempt.joined, attempt.pending = True, NOTHING
         for write in pending.writes:
             yield self._in_sync(partial(execute, write=write))
         if pending.jobs:
@@ -195,9 +203,8 @@ class HandlerTransaction:
             attempt.kept = attempt.result is not None
             end = store.settle([success(attempt)._replace(waits=True)])
         else:
-            if attempt.checkpoint is self._before[1]:  # the block has not called `ctx.checkpoint`
-                attempt.checkpoint = self._checkpoint
-            end = store.commit_checkpoint(attempt.end("checkpoint", result=committable(attempt.checkpoint), waits=True))
+            attempt.checkpoint = self._checkpoint
+            end = store.commit_checkpoint(attempt.end("checkpoint", result=self._checkpoint, waits=True))
         check(attempt, (yield self._drive(end)))
 
     def _end(self, guard: Guard, error: BaseException | None) -> Work[None]:
@@ -216,6 +223,7 @@ class HandlerTransaction:
             self._pools.used = time.monotonic()
             if not (committed or attempt.completed):
                 attempt.result, attempt.checkpoint, attempt.pending = self._before
+            attempt.joined = False
 
     def _was_rejected(self, error: BaseException) -> bool:
         """Whether the database has answered a commit with this error, so that it has certainly rolled back."""

@@ -100,14 +100,17 @@ class WriteLanes:
                 self._split(group, failure)
 
     def _take(self) -> list[Entry]:
-        group: list[Entry] = []
+        """The next group. It has only one attempt of each run, because the store answers by run."""
+        group: dict[RunKey, Entry] = {}
         most, self._sound, number, size = self._sound or self._size, 0, 0, 0
         while self._waiting and len(group) < most and number < 2 * MOST_WRITES and size < 2 * MOST_BYTES:
-            attempt, _ = entry = self._waiting.popleft()
-            if self._wanted(attempt):
-                group.append(entry)
+            attempt, end = entry = self._waiting.popleft()
+            if end.key in group:
+                self._single.put_nowait(entry)
+            elif self._wanted(attempt):
+                group[end.key] = entry
                 number, size = number + len(attempt.pending), size + attempt.pending.size
-        return group
+        return list(group.values())
 
     def _split(self, group: list[Entry], failure: Failure) -> None:
         """Takes the run that has failed out of its group. Without a suspect, as after a deferred constraint, halving finds it."""

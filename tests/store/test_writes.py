@@ -140,6 +140,19 @@ async def test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out(worke
 
 
 @on_every_store
+@pytest.mark.parametrize("order", [1, -1])
+async def test_of_two_attempts_of_a_run_only_the_later_one_writes(worker, place, order):
+    (old,), house = worker.begin(), worker.house
+    house.run(place.store.leave(house.shown(old.job_id).runs[0]["owner"]))
+    house.recover(scheduler := house.join())
+    new = worker.context(*house.begin(house.join("worker"), *house.claim(scheduler)))
+    old.write(INSERT, {"id": 1})
+    new.write(INSERT, {"id": 2})
+    await worker.commit([old, new][::order])
+    assert (place.charges(), worker.states([new])) == ([2], ["succeeded"])
+
+
+@on_every_store
 async def test_a_group_is_repeated_without_effect_if_the_answer_to_its_commit_is_lost(worker, place, monkeypatch):
     def lost(*args):
         group_commit.commit(*args)
@@ -373,6 +386,15 @@ async def test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_th
         ctx.write(INSERT, {"id": 2})
 
 
+@on("sqlite")
+async def test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block(worker):
+    (ctx,) = worker.begin()
+    ctx.write(INSERT, {"id": 1})
+    with ctx.transaction():
+        end = judge(ctx._attempt, None, None, 0.5)
+    assert (end.kind, "still open" in end.reason) == ("retry", True)
+
+
 # Checkpoints.
 
 
@@ -387,11 +409,12 @@ async def test_a_portion_commits_with_its_checkpoint_under_the_fence(worker, pla
     with pytest.raises(sa.exc.IntegrityError):
         await block(ctx, portion(1), awaited=awaited, checkpoint={"row": 2})
     assert (ctx.last_checkpoint, place.charges(), worker.states([ctx])) == ({"row": 1}, [1], ["running"])
-    await block(ctx, lambda _: ctx.checkpoint("found inside"), awaited=awaited, checkpoint="unknown")
+    for _ in range(2):
+        await block(ctx, lambda _: ctx.checkpoint(5), awaited=awaited, checkpoint="unknown")
     worker.house.run(place.store.settle([ctx._attempt.end("release")]))
     with pytest.raises(Superseded):
         await block(ctx, portion(3), awaited=awaited, checkpoint={"row": 3})
-    assert (worker.house.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == ("found inside", [1])
+    assert (worker.house.shown(ctx.job_id).runs[0]["checkpoint"], place.charges()) == (5, [1])
 
 
 @on_every_store

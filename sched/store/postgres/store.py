@@ -234,6 +234,7 @@ class PostgresStore(
             "pool_size": size,
             "max_overflow": 0,
             "pool_timeout": 30,
+            "pool_use_lifo": True,  # few busy server processes are faster than many that take turns
             "connect_args": options,
         }
 

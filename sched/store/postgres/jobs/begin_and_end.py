@@ -211,6 +211,18 @@ FINISH, RETURN, KEEP = (statement(f"{_FREE} and ") for statement in (_finish, _r
 _WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep("")}
 """The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `_FREE`."""
 
+COMPLETE = f"""
+with gone as (
+  delete from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running' returning *
+),
+past as (
+  insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result)
+  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb from gone
+)
+select 1, limits from gone
+"""
+"""FINISH for the one run of a `ctx.transaction()`. With the user's settings, Postgres would plan FINISH anew for each call."""
+
 PARDON = f"""
 update rota.run r set losses = r.losses - 1
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[]) x(id, tick, xfence)
@@ -278,6 +290,10 @@ class BeginAndEnd:
     @transaction(pinned=True, generic=True, single=True)
     def settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
+        if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
+            rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result))
+            yield from _notify(rows)
+            return {} if rows else (yield from _standings([end.key]))[0]
         return (yield from _settle(ends))
 
     @transaction(pinned=True)
@@ -369,13 +385,18 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
             missing |= {end.key: end for end in batch if end.key not in stored}
         if statement is RETURN:
             yield from drop_replaced([batch[n - 1].key.job_id for n, _ in rows])
-        limits = "".join(each or "" for _, each in rows)
-        if JOB in limits:  # a schedule may wait for this
-            yield Query(f"notify {WAKE_CHANNEL}")
-        elif limits:
-            yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
+        yield from _notify(rows)
     refused = (yield from _standings(sorted(missing)))[0] if missing else {}
     return {key: run._replace(locked=_could_end(run, missing[key])) for key, run in refused.items()}
+
+
+def _notify(rows: Iterable[tuple[int, str | None]]) -> Steps[None]:
+    """Tells the schedulers if runs with limits have given up their slots."""
+    limits = "".join(each or "" for _, each in rows)
+    if JOB in limits:  # a schedule may wait for this
+        yield Query(f"notify {WAKE_CHANNEL}")
+    elif limits:
+        yield Query(f"notify {WAKE_CHANNEL}, '{SLOT_NOTE}'")
 
 
 def _append(late: list[End]) -> Steps[None]:
