@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     Group = Sequence[tuple[Attempt, End]]
 
 WAIT_SECONDS = 30.0
-"""An attempt fails if its writes have waited this long for a lock, or for the store."""
+"""An attempt fails if its writes have waited this long for a lock or for the store, or if a statement takes this long."""
 LOCK_SECONDS = 0.1, 2.0
 """The first and the longest wait of a single run for a lock. In between, it lets other runs use its connection."""
 
@@ -113,7 +113,7 @@ def _commit_alone(pools: Pools, attempt: Attempt, end: End) -> BaseException | N
     began, in_doubt = time.monotonic(), False
     while True:
         waited, attempt.committing = time.monotonic() - began, True
-        outcome = commit(pools, [(attempt, end)], Patience(lock_seconds(waited)))
+        outcome = commit(pools, [(attempt, end)], Patience(lock_seconds(waited), WAIT_SECONDS))
         if not isinstance(outcome, Failure):
             attempt.committing = not outcome or (in_doubt and outcome[end.key].state is None)
             return None if attempt.committing else superseded(attempt)

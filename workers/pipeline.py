@@ -281,6 +281,7 @@ class Pipeline:
             self._count_refused(attempt, end)
         elif attempt.pending is not NOTHING and end.kind == "succeeded":
             self.writes.put(attempt, end)
+            self._wake.set()
         else:
             self._end(attempt, end)
 
@@ -427,7 +428,8 @@ class Pipeline:
         now = time.monotonic()
         while self._short and self._short[0] < now - 0.1:
             self._short.popleft()
-        return min(BATCH, max(0, self.settings.concurrency + len(self._short) + len(self._locked) - len(self.running)))
+        spared = len(self._locked) + self.writes.spared
+        return min(BATCH, max(0, self.settings.concurrency + len(self._short) + spared - len(self.running)))
 
     def _worth_beginning(self) -> int:
         """The room, or 0 while it is so small that it should grow first. All slots are busy then, and runs that have begun wait for them."""

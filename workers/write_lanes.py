@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from rota.sched.member.lifecycle import Backoff, until_first
 from rota.sched.store.user_writes import Patience
 from rota.workers.connection_pools import WRITE_CONNECTIONS
-from rota.workers.group_commit import WAIT_SECONDS, Failure, commit, lock_seconds
+from rota.workers.group_commit import LOCK_SECONDS, WAIT_SECONDS, Failure, commit, lock_seconds
 from rota.workers.writes import MOST_BYTES, MOST_WRITES
 
 if TYPE_CHECKING:
@@ -42,6 +42,10 @@ GROUP_SECONDS = 0.5
 """Groups shrink if they take longer than this, because they hold the locks of all their runs."""
 IN_GROUP = Patience(lock=0.05, statement=1.0)
 """Postgres looks for a deadlock after a second. A group gives way before that, so it never makes a user's transaction the victim."""
+SHORTEST_LOCK = 0.01
+"""The wait for a lock while many runs meet the same one. Each of them holds up its lane for that long."""
+SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
+"""Up to these limits, runs in the lanes take no slot of the worker. The next group then fills while one commits."""
 TURN_SECONDS, TURNS_FOR = 1.0, 10.0
 """The longest wait for a turn, and for how long after a conflict groups take turns."""
 
@@ -67,9 +71,16 @@ class WriteLanes:
         self._size, self._sound = 16, 0
         """The size of groups, and how many runs at the front have just passed without an error."""
         self._turns_until = 0.0
+        self._bytes = 0
+
+    @property
+    def spared(self) -> int:
+        """The number of runs in the lanes that take no slot."""
+        return min(SPARED, len(self.since)) if self._bytes < SPARED_BYTES else 0
 
     def put(self, attempt: Attempt, end: End) -> None:
         self.since[attempt] = None
+        self._bytes += attempt.pending.size
         self._waiting.append((attempt, end))
         self._filled.set()
 
@@ -78,16 +89,16 @@ class WriteLanes:
         await until_first(self._groups(), *(self._singles() for _ in range(WRITE_CONNECTIONS - 1)))
 
     async def _groups(self) -> None:
-        backoff = Backoff(0.1, 2.0)
+        backoff, failure = Backoff(0.1, 2.0), None
         while True:
             await self._filled.wait()
             if not (group := self._take()):
                 self._filled.clear()
                 continue
             began = time.monotonic()
-            failure = await self._commit(
-                group, IN_GROUP._replace(turn=TURN_SECONDS if began < self._turns_until else None)
-            )
+            lock = SHORTEST_LOCK if failure and failure.contended else IN_GROUP.lock
+            turn = TURN_SECONDS if began < self._turns_until else None
+            failure = await self._commit(group, IN_GROUP._replace(lock=lock, turn=turn))
             if failure is None:
                 backoff.reset()
                 slow = time.monotonic() - began > GROUP_SECONDS
@@ -129,7 +140,8 @@ class WriteLanes:
             if not self._wanted(attempt):
                 continue
             waited = time.monotonic() - (self.since[attempt] or time.monotonic())
-            failure = await self._commit([entry], Patience(lock_seconds(waited)))
+            share = max(SHORTEST_LOCK, LOCK_SECONDS[1] / (1 + self._single.qsize()))
+            failure = await self._commit([entry], Patience(min(share, lock_seconds(waited)), WAIT_SECONDS))
             if failure is not None and self._may_wait(attempt, failure):
                 self._later(entry, lock_seconds(waited) / 4)
 
@@ -148,10 +160,14 @@ class WriteLanes:
             if end.key in outcome and outcome[end.key].locked:
                 self._later((attempt, end), 0.2)
             elif self._wanted(attempt):
-                del self.since[attempt]
+                self._remove(attempt)
                 done.append((attempt, end))
         self.stored(done, outcome)
         return None
+
+    def _remove(self, attempt: Attempt) -> None:
+        del self.since[attempt]
+        self._bytes -= attempt.pending.size
 
     def _may_wait(self, attempt: Attempt, failure: Failure) -> bool:
         """Whether an attempt may try again. If not, it fails."""
@@ -160,7 +176,7 @@ class WriteLanes:
         since = self.since[attempt] = self.since[attempt] or time.monotonic()
         if (failure.contended or failure.away) and time.monotonic() - since < WAIT_SECONDS:
             return True
-        del self.since[attempt]
+        self._remove(attempt)
         self.failed(attempt, failure.error)
         return False
 
@@ -168,7 +184,7 @@ class WriteLanes:
         """False if a drain has handed the run back. That end raced with the commit, and the fence lets only one of them win."""
         if attempt.released:
             attempt.sent = True
-            del self.since[attempt]
+            self._remove(attempt)
         return not attempt.released
 
 

@@ -72,14 +72,15 @@ def of_job(job: NewJob) -> Pending:
 
 def of_text(text: str, parameters: object, dialect: str) -> Pending:
     """The writes of SQL text. Raises UsageError for a statement or values that `ctx.write` refuses."""
-    _check_limits(0, len(text))
-    statement, found = sql_text.read(text, dialect), Pending(size=_size(text))
-    for given in _each(parameters):
-        _check_names(statement.names, given, text)
+    _check_limits(0, size := len(text))
+    statement, writes = sql_text.read(text, dialect), []
+    for given in (parameters,) if type(parameters) is dict else _each(parameters):
+        if given.keys() != set(statement.names):
+            _check_names(statement.names, given, text)
         values = tuple([_copy(given[name], name) for name in statement.names])
-        found.writes.append(Write(statement, values))
-        found.size += sum(map(_size, values))
-    return found
+        writes.append(Write(statement, values))
+        size += sum(map(_size, values))
+    return Pending(writes, [], size)
 
 
 def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pending:

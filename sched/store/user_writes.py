@@ -37,12 +37,12 @@ class Patience(NamedTuple):
     """How long the writes of a group may wait, in seconds.
 
     lock: for a lock.
-    statement: for each statement. None leaves that to the settings of the user.
+    statement: for each statement, unless the user has set a shorter limit.
     turn: for other groups that take turns. None if this group takes no turns.
     """
 
     lock: float
-    statement: float | None = None
+    statement: float
     turn: float | None = None
 
 

@@ -48,8 +48,6 @@ def before_completion(patience: Patience) -> str:
 def before_writes(patience: Patience) -> str:
     """The statements that give the writes the user's settings, except for the time limits."""
     settings = f"{_TO_USERS}; set local lock_timeout = {patience.lock * 1000:.0f}"
-    if patience.statement is None:
-        return settings
     limit = f"{patience.statement * 1000:.0f} ms"
     return f"""{settings}; select set_config('statement_timeout', '{limit}', true)
         where current_setting('statement_timeout')::interval not between '1 ms' and '{limit}'"""
