@@ -189,7 +189,9 @@ class HandlerTransaction:
         with self._pools.store.outages(self._connection, error):
             try:
                 if error is None:
-                    yield self._in_sync(lambda _: guard.flush())
+                    if guard.has_sessions:
+                        yield self._in_sync(lambda _: guard.flush())
+                    guard.refuse_if_ended()
                     yield from self._complete()
             except BaseException as raised:
                 yield from self._end(guard, raised)

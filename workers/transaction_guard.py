@@ -37,6 +37,10 @@ class Guard:
         self._sessions = Sessions(connection)
         _GUARDS[connection] = self
 
+    @property
+    def has_sessions(self) -> bool:
+        return self._sessions.any
+
     def flush(self) -> None:
         """Writes what the handler's sessions still hold. Raises Refused if the transaction cannot commit any more."""
         self.refuse_if_ended()

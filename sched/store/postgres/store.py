@@ -18,10 +18,10 @@ from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.link import (
     AsyncLink,
     Link,
+    PlainRows,
     connect_options,
     day_is_missing,
-    drive,
-    drive_async,
+    driving,
 )
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.connections.session import BACKEND, pooled
@@ -46,6 +46,7 @@ from rota.sched.store.postgres.upkeep.housekeeping import Housekeeping
 from rota.sched.store.postgres.upkeep.members import Members
 from rota.sched.store.postgres.upkeep.sweep import Sweep
 from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.transaction import run_awaited, run_now
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -168,10 +169,8 @@ class PostgresStore(
         """Runs a transaction's statements inside the transaction that is open on `connection`."""
         if not connection.in_transaction():
             connection.begin()
-        driver = connection.connection.driver_connection
-        assert isinstance(driver, psycopg.Connection)
         try:
-            return drive(driver, txn.steps())
+            return run_now(driving(_rows(connection), txn.steps()))
         except errors.ReadOnlySqlTransaction:
             connection.invalidate()
             raise
@@ -183,11 +182,9 @@ class PostgresStore(
         """The asyncio twin of `drive`."""
         if not connection.in_transaction():
             await connection.begin()
-        raw = await connection.get_raw_connection()
-        driver = raw.driver_connection
-        assert isinstance(driver, psycopg.AsyncConnection)
+        assert connection.sync_connection is not None
         try:
-            return await drive_async(driver, txn.steps())
+            return await run_awaited(driving(_rows(connection.sync_connection), txn.steps()))
         except errors.ReadOnlySqlTransaction:
             await connection.invalidate()
             raise
@@ -257,6 +254,15 @@ class PostgresStore(
     def close(self) -> None:
         """Closes the store's own connection, if it has one. Callers close the links and engines that they opened."""
         self._headroom.close()
+
+
+def _rows(connection: sa.Connection) -> PlainRows:
+    """Rota's cursor on a connection of an engine. It stays with the connection, because it keeps its converters of values."""
+    pooled_one: Any = connection.connection
+    rows: PlainRows | None = pooled_one.info.get(PlainRows)
+    if rows is None or pooled_one.driver_connection.pgconn.pipeline_status:  # a new one refuses that mode
+        rows = pooled_one.info[PlainRows] = PlainRows(pooled_one.driver_connection)
+    return rows
 
 
 def _check(url: str, driver_url: str) -> None:

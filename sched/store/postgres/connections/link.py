@@ -376,8 +376,3 @@ class PlainRows:
 def drive(connection: psycopg.Connection[Any], steps: Steps[T]) -> T:
     """Runs steps on a synchronous connection, inside the caller's transaction."""
     return run_now(driving(PlainRows(connection), steps))
-
-
-async def drive_async(connection: psycopg.AsyncConnection[Any], steps: Steps[T]) -> T:
-    """The asyncio twin of `drive`."""
-    return await run_awaited(driving(PlainRows(connection), steps))
