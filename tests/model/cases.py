@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from explore import Result, explore, report
-from protocol import ALL, Rules
+from protocol import ALL, WRITES, Rules
 
 WORKER = (
     "worker crashes",
@@ -29,6 +29,7 @@ WORKER = (
     "release",
 )
 SCHEDULER = ("scheduler crashes", "scheduler pauses", "claim lost", "ready lost", "confirm lost")
+ALONE = {"workers": 1, "schedulers": 1}
 
 
 class Case(NamedTuple):
@@ -48,6 +49,9 @@ HOLDS = {
     "prefetch": Case(Rules(faults=("worker pauses", "cut", "fail lost"), prefetch=2, schedulers=1)),
     "guard": Case(Rules(faults=("worker pauses", "fail lost"), guard_copies=True, schedulers=1, workers=1)),
     "ticks": Case(Rules(faults=("claim lost",), ticks=2, workers=1)),
+    "writes": Case(Rules(faults=(*WORKER, *WRITES), writes=True, schedulers=1)),
+    "group": Case(Rules(faults=WRITES, writes=True, ticks=2, prefetch=2, attempts=1, **ALONE)),
+    "portions": Case(Rules(faults=("worker pauses", *WRITES), portions=2, redrives=1, attempts=1, **ALONE)),
 }
 LONG = {
     "code-2": Case(Rules(faults=ALL, at_once=2)),
@@ -58,6 +62,7 @@ LONG = {
     "guard-1": Case(Rules(faults=("worker crashes", "worker pauses", "fail lost"), guard_copies=True, schedulers=1)),
     "ticks-1": Case(Rules(faults=SCHEDULER, ticks=2, workers=1)),
     "revived": Case(Rules(faults=WORKER, late_beat="revives", schedulers=1)),
+    "writes-2": Case(Rules(faults=(*WORKER, *WRITES), at_once=2, writes=True, portions=1, schedulers=1)),
     "no-dispatch-number": Case(Rules(faults=ALL, begin_checks_dispatch=False, redrives=1)),
 }
 WITHOUT = {
@@ -88,6 +93,13 @@ WITHOUT = {
     "9-deferral": Case(Rules(faults=("cut", "deferral lost"), at_once=2, deferral="trusted", schedulers=1), "S3"),
     "10-one-number": Case(Rules(fence_column=False), "S3"),
     "11-recovery": Case(Rules(faults=("worker pauses",), recovery="once", live_begin=False, schedulers=1), "S3"),
+    "12-fence": Case(Rules(faults=("worker pauses",), writes=True, group_executes="all", **ALONE), "S1"),
+    "12-repeat": Case(Rules(faults=WRITES, writes=True, group_executes="completed or gone", **ALONE), "S1"),
+    "12-other-way": Case(Rules(writes=True, other_way=True, **ALONE), "S9"),
+    "13-repeats": Case(Rules(faults=WRITES, portions=2, unsure="repeats", **ALONE), "S1"),
+    "13-skips": Case(Rules(faults=WRITES, portions=2, unsure="skips", **ALONE), "S9"),
+    "portion-fence": Case(Rules(faults=("worker pauses",), portions=1, portion_fence=False, schedulers=1), "S1"),
+    "portion-redrive": Case(Rules(portions=1, redrives=1, attempts=1, redrive_keeps=False, **ALONE), "S1"),
     "no-recovery": Case(Rules(faults=("worker crashes",), recovery="none"), "S3"),
 }
 # The reconciler repairs many failures of other rules minutes later. It is therefore off, except in its own case.

@@ -1,6 +1,6 @@
 """Walk through the steps of the protocol in every order, breadth first, and report violations with the shortest path to each.
 
-A single step can violate S1, S2 and S4 to S8. S3 is a property of the whole graph: every tick can end from every state, by
+A single step can violate S1, S2 and S4 to S9. S3 is a property of the whole graph: every tick can end from every state, by
 normal steps alone and without luck. Two things violate it:
 
 - a doomed state, from which normal steps never lead to the end

@@ -11,12 +11,11 @@ replaces them by their ranks, and renumbers members in the same way. This keeps 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import combinations
 from typing import Any, Literal, NamedTuple
 
 NORMAL, USER, FAULT = 0, 1, 2
 """Kinds of steps. Only normal steps are certain to happen eventually. User requests and faults may never come."""
-ATTEMPTS = 2
-"""A run is dead after this many real failures."""
 
 CRASHES = ("scheduler crashes", "worker crashes", "scheduler pauses", "worker pauses")
 ANSWERS = (
@@ -30,6 +29,8 @@ ANSWERS = (
     "fail late",
 )
 BROKER = ("confirm lost", "returned", "cut", "duplicate", "dead letter", "deferral lost")
+WRITES = ("group lost", "group late", "portion lost", "portion late")
+"""Faults in worlds with `writes` or `portions`."""
 ALL = (*CRASHES, *ANSWERS, *BROKER, "release")
 
 
@@ -76,8 +77,16 @@ class Rules:
     begin_recovers: bool = False
     cancel_on_release: bool = True  # a release ends a run with a cancel request
     poison: int = 0  # a run is dead after this many lost workers (LOSSES_LIMIT in the code); 0 disables the rule
+    # Rule 12: the runs whose writes a group executes. A group without an answer may believe that it has ended a run that is gone.
+    group_executes: Literal["completed", "all", "completed or gone"] = "completed"
+    other_way: bool = False  # the success of a run may also be stored like that of a run without writes
+    # Rule 13: the attempt after a checkpoint's commit without an answer, and the checkpoint itself.
+    unsure: Literal["stops", "repeats", "skips"] = "stops"
+    portion_fence: bool = True
+    redrive_keeps: bool = True
 
     # The size of the world.
+    attempts: int = 2  # a run is dead after this many real failures
     ticks: int = 1
     recurring: bool = True
     workers: int = 2
@@ -85,6 +94,8 @@ class Rules:
     prefetch: int = 1
     messages: int = 6  # ignore states with more messages, including unpublished ones
     guard_copies: bool = False
+    writes: bool = False  # handlers have their effect by `ctx.write`
+    portions: int = 0  # before that, they commit this many portions, each with a checkpoint
     faults: tuple[str, ...] = ()
     at_once: int = 1  # number of faults in one history
     cancels: int = 0
@@ -140,8 +151,8 @@ class Scheduler(NamedTuple):
 class Held(NamedTuple):
     """A delivery at a worker.
 
-    The phases are h(eld), r(unning), f(ailed, not yet written), d(efer) and a(ck). `here` is 1 while the broker waits for this
-    worker's acknowledgement.
+    The phases are h(eld), r(unning), w(rites pending), s(ent writes without an answer), f(ailed, not yet written), d(efer) and
+    a(ck). `here` is 1 while the broker waits for this worker's acknowledgement. `portion` is the one that the handler writes next.
     """
 
     tick: int
@@ -149,6 +160,7 @@ class Held(NamedTuple):
     phase: str
     fence: int = 0
     here: int = 1
+    portion: int = 0
 
 
 class Worker(NamedTuple):
@@ -175,6 +187,7 @@ class Late(NamedTuple):
     member: int
     tick: int
     number: int
+    portion: int = 0
 
 
 class Budget(NamedTuple):
@@ -189,14 +202,16 @@ class Budget(NamedTuple):
 class State(NamedTuple):
     """The state of the store, the broker and all processes.
 
-    `job`, `runs`, `past` and `effects` have one item per tick. In `job`, 0 means claimed, 1 due, and 2 not yet due. `past` is the
-    outcome, or empty.
+    `job`, `runs`, `past`, `effects`, `portions` and `checkpoints` have one item per tick. In `job`, 0 means claimed, 1 due, and 2
+    not yet due. `past` is the outcome, or empty. `portions` counts those in the user's table.
     """
 
     job: tuple[int, ...]
     runs: tuple[Row | None, ...]
     past: tuple[str, ...]
     effects: tuple[int, ...]
+    portions: tuple[int, ...]
+    checkpoints: tuple[int, ...]
     messages: tuple[Message, ...]
     schedulers: tuple[Scheduler, ...]
     members: tuple[Member, ...]
@@ -254,6 +269,8 @@ def initial(rules: Rules) -> State:
             runs=(None,) * rules.ticks,
             past=("",) * rules.ticks,
             effects=(0,) * rules.ticks,
+            portions=(0,) * rules.ticks,
+            checkpoints=(0,) * rules.ticks,
             messages=(),
             schedulers=tuple(Scheduler("u", i) for i in ids),
             members=tuple(Member(i, 1, 0) for i in ids),
@@ -297,6 +314,8 @@ def canonical(s: State) -> tuple[State, Names]:
         ),
         s.past,
         s.effects,
+        s.portions,
+        s.checkpoints,
         tuple(sorted(Message(m.tick, z[m.dispatch], m.place) for m in s.messages)),
         tuple(
             Scheduler(
@@ -307,7 +326,9 @@ def canonical(s: State) -> tuple[State, Names]:
         tuple(sorted(Member(members[m.id], m.live, z[m.watermark]) for m in s.members)),
         tuple(
             sorted(
-                Late(x.what, {"claim": members, "begin": names}.get(x.what, _NO_MEMBER)[x.member], x.tick, z[x.number])
+                x._replace(
+                    member={"claim": members, "begin": names}.get(x.what, _NO_MEMBER)[x.member], number=z[x.number]
+                )
                 for x in s.late
             )
         ),
@@ -316,7 +337,7 @@ def canonical(s: State) -> tuple[State, Names]:
                 p.mode,
                 names[p.id],
                 p.channel,
-                tuple(sorted(Held(x.tick, z[x.dispatch], x.phase, z[x.fence], x.here) for x in p.held)),
+                tuple(sorted(Held(x.tick, z[x.dispatch], x.phase, z[x.fence], x.here, x.portion) for x in p.held)),
             )
             for p in workers
         ),
@@ -342,13 +363,14 @@ def _forget(s: State) -> State:
             fence = x.fence if x.fence == fences[x.tick] else 0
             if fence:
                 used.add((x.tick, fence))
-            held.append(x._replace(dispatch=x.dispatch if x.dispatch == dispatches[x.tick] else 0, fence=fence))
+            dispatch = x.dispatch if x.dispatch == dispatches[x.tick] else 0
+            held.append(Held(x.tick, dispatch, x.phase, fence, x.here, x.portion if x.phase == "r" else 0))
         workers.append(Worker(p.mode, p.id, p.channel, tuple(held)))
     late = []
     for x in s.late:
         if x.what == "claim" or (x.what == "begin" and x.number == dispatches[x.tick]):
             late.append(x)
-        elif x.what in {"finish", "fail"} and x.number and x.number == fences[x.tick]:
+        elif x.what in {"finish", "fail", "portion"} and x.number and x.number == fences[x.tick]:
             late.append(x)
             used.add((x.tick, x.number))
     runs = tuple(
@@ -463,6 +485,8 @@ class _Successors:
     def over(self, s: State, t: int, outcome: str) -> tuple[State, str | None]:
         """End the tick's run with an outcome."""
         bad = "S5 a second row in history" if s.past[t] else None
+        if outcome == "succeeded" and not (s.effects[t] and s.portions[t] == self.rules.portions):
+            bad = bad or "S9 a success without its writes"
         return self.run(s, t, None)._replace(past=put(s.past, t, outcome)), bad
 
     # Schedulers.
@@ -693,6 +717,8 @@ class _Successors:
                 bad = "S4 a redrive of a tick that had its effect" if s.effects[t] else None
                 after = self.run(s, t, Row("w", self.number, ready=1))  # no message has this number
                 after = after._replace(past=put(s.past, t, ""), budget=budget._replace(redrives=budget.redrives - 1))
+                if not self.rules.redrive_keeps:
+                    after = after._replace(checkpoints=put(s.checkpoints, t, 0))
                 self.emit(f"tick {t} is redriven", after, bad, USER)
 
     # The worker's statements.
@@ -716,19 +742,27 @@ class _Successors:
     def superseded(self, r: Row, fence: int) -> bool:
         return not r.holder or r.fence != fence
 
-    def finish(self, s: State, t: int, fence: int) -> tuple[State, bool, str | None]:
+    def finish(self, s: State, t: int, fence: int, *, unfenced: bool = False) -> tuple[State, bool, str | None]:
         """End a run successfully, with its effect. Returns the new state, whether it was written, and a violation."""
         r = s.runs[t]
         written = self.mine(r, fence)
         bad = None
+        if written or unfenced or self.rules.effect == "before the finish":
+            s = s._replace(effects=put(s.effects, t, min(2, s.effects[t] + 1)))
+            bad = "S1 a second effect" if s.effects[t] > 1 else None
         if written:
-            bad = "S2 a finish of an attempt that had lost its run" if self.superseded(r, fence) else None
+            bad = bad or ("S2 a finish of an attempt that had lost its run" if self.superseded(r, fence) else None)
             s, twice = self.over(s, t, "succeeded")
             bad = bad or twice
-        if written or self.rules.effect == "before the finish":
-            s = s._replace(effects=put(s.effects, t, min(2, s.effects[t] + 1)))
-            bad = "S1 a second effect" if s.effects[t] > 1 else bad
         return s, written, bad
+
+    def portion(self, s: State, t: int, fence: int, n: int) -> tuple[State, bool, str | None]:
+        """Commit portion `n` with its checkpoint. Returns the new state, whether it was written, and a violation."""
+        if self.rules.portion_fence and not self.mine(s.runs[t], fence):
+            return s, False, None
+        bad = "S1 a portion is written twice" if n < s.portions[t] else None
+        bad = "S9 a portion is left out" if n > s.portions[t] else bad
+        return s._replace(portions=put(s.portions, t, n + 1), checkpoints=put(s.checkpoints, t, n + 1)), True, bad
 
     def fail(self, s: State, t: int, fence: int) -> tuple[State, str, str | None]:
         """End an attempt with an error. Returns the new state, what was written (empty if rejected), and a violation."""
@@ -736,9 +770,9 @@ class _Successors:
         if not self.mine(r, fence):
             return s, "", None
         bad = "S2 a retry of an attempt that had lost its run" if self.superseded(r, fence) else None
-        if r.attempt >= ATTEMPTS:
-            if r.failures < ATTEMPTS:
-                bad = bad or f"S6 dead after {r.failures} instead of {ATTEMPTS} real failures"
+        if r.attempt >= self.rules.attempts:
+            if r.failures < self.rules.attempts:
+                bad = bad or f"S6 dead after {r.failures} instead of {self.rules.attempts} real failures"
             s, twice = self.over(s, t, "dead")
             return s, "dead", bad or twice
         if r.cancel:
@@ -762,6 +796,10 @@ class _Successors:
                     self.emit(f"{label} is executed for W{x.member} (fence {row.fence})", self.run(s, t, row))
             elif x.what == "finish":
                 after, written, bad = self.finish(s, t, x.number)
+                if written:
+                    self.emit(f"{label} commits (fence {x.number})", after, bad)
+            elif x.what == "portion":
+                after, written, bad = self.portion(s, t, x.number, x.portion)
                 if written:
                     self.emit(f"{label} commits (fence {x.number})", after, bad)
             elif x.what == "fail":
@@ -813,7 +851,7 @@ class _Successors:
         s, name = self.s, f"W{w.id}"
         here = tuple(x for x in w.held if x.here)
         back = s._replace(messages=add(s.messages, *(Message(x.tick, x.dispatch, "Q") for x in here)))
-        kept = tuple(sorted(x._replace(here=0) for x in w.held if x.phase in "rf"))
+        kept = tuple(sorted(x._replace(here=0) for x in w.held if x.phase in "rwsf"))
 
         def become(after: State, **changes: object) -> State:
             return after._replace(workers=put(after.workers, i, w._replace(**changes)))
@@ -835,8 +873,8 @@ class _Successors:
         if here:
             self.fault("cut", f"{name}'s channel is cut: its deliveries go back", become(back, held=kept))
         if w.id not in s.live:
-            # The threads of its handlers are still running. Their commits are late statements.
-            running_on = (Late("finish", 0, x.tick, x.fence) for x in w.held if x.phase == "r" and x.fence)
+            # The threads of its handlers and groups are still running. Their commits are late statements.
+            running_on = (self.next_commit(x) for x in w.held if x.phase in "rws" and x.fence)
             self.emit(
                 f"{name} notices that it was declared dead and joins again",
                 rejoined(back._replace(late=add(s.late, *running_on))),
@@ -852,11 +890,40 @@ class _Successors:
             self.disown(w)
         for x in set(w.held):
             _Delivery(self, i, w, x).steps()
+        pending = [x for x in w.held if x.phase in "ws"]
+        for size in range(1, len(pending) + 1):
+            for group in set(combinations(pending, size)):
+                self.group(i, w, group)
+
+    def next_commit(self, x: Held) -> Late:
+        if x.phase == "r" and x.portion < self.rules.portions:
+            return Late("portion", 0, x.tick, x.fence, x.portion)
+        return Late("finish", 0, x.tick, x.fence)
+
+    def group(self, i: int, w: Worker, group: tuple[Held, ...]) -> None:
+        """Commit a group in one transaction. Without an answer, its runs stay pending, and any later group may have them."""
+        s, executes, rest, bad = self.s, self.rules.group_executes, w.held, None
+        after, refused = s, []
+        for x in group:
+            gone = executes == "completed or gone" and x.phase == "s" and s.runs[x.tick] is None
+            after, written, wrong = self.finish(after, x.tick, x.fence, unfenced=executes == "all" or gone)
+            rest, bad = drop(rest, x), bad or wrong
+            refused += () if written else _Delivery(self, i, w, x).refused
+
+        def holding(state: State, *held: Held) -> State:
+            return state._replace(workers=put(state.workers, i, w._replace(held=add(rest, *held))))
+
+        runs = " and ".join(f"tick {x.tick} (fence {x.fence})" for x in group)
+        sent = [x._replace(phase="s") for x in group]
+        self.emit(f"W{w.id} commits the group of {runs}", holding(after, *refused), bad)
+        self.fault("group lost", f"W{w.id} commits the group of {runs}, the answer is lost", holding(after, *sent), bad)
+        late = s._replace(late=add(s.late, *map(self.next_commit, group)))  # each by itself, which allows more orders
+        self.fault("group late", f"W{w.id} loses the connection in the group of {runs}", holding(late, *sent))
 
     def disown(self, w: Worker) -> None:
         """Release the runs that the store assigns to this worker but that it does not have."""
         s, name = self.s, f"W{w.id}"
-        known = {(x.tick, x.fence) for x in w.held if x.phase in "rf"}
+        known = {(x.tick, x.fence) for x in w.held if x.phase in "rwsf"}
         for t, r in enumerate(s.runs):
             if r is None or r.state != "r" or r.owner != w.id or (t, r.fence) in known:
                 continue
@@ -888,6 +955,8 @@ class _Delivery:
             self.begin()
         elif x.phase == "r":
             self.runs()
+        elif x.phase in "ws":
+            self.waits()
         elif x.phase == "f":
             self.fails(f"{self.name} repeats the failure of tick {x.tick} (fence {x.fence})", s)
         elif x.phase == "d":
@@ -920,7 +989,7 @@ class _Delivery:
             after = parent.run(s, t, row)
             label = f"{name} begins tick {t} (fence {row.fence})"
             bad = "S8 a run with a cancel request begins again" if r.cancel else None
-            parent.emit(label, self.left(after, x._replace(phase="r", fence=row.fence)), bad)
+            parent.emit(label, self.left(after, x._replace(phase="r", fence=row.fence, portion=s.checkpoints[t])), bad)
             parent.fault("begin lost", f"{label}, the answer is lost", after)
         elif (
             self.w.id in s.live or not self.rules.live_begin
@@ -934,6 +1003,25 @@ class _Delivery:
         if r and r.cancel and parent.mine(r, fence):
             after, bad = parent.over(self.left(s), t, "cancelled")
             parent.emit(f"{name} stops tick {t}: cancelled", after, bad)
+        if x.portion < self.rules.portions:
+            self.commits_portion()
+        elif self.rules.writes:
+            parent.emit(f"{name}'s handler returns with writes in tick {t}", self.left(s, x._replace(phase="w")))
+        else:
+            self.finishes()
+        failed = self.failed(s)
+        self.fails(f"{name}'s handler fails in tick {t} (fence {fence})", failed)
+        late = add(s.late, Late("fail", 0, t, fence))
+        parent.fault(
+            "fail late",
+            f"{name} loses the connection in its retry of tick {t} (fence {fence})",
+            self.left(failed, again)._replace(late=late),
+        )
+        self.hands_back(s)
+
+    def finishes(self) -> None:
+        parent, name, s = self.parent, self.name, self.parent.s
+        t, fence, again = self.x.tick, self.x.fence, self.x._replace(phase="f")
         after, written, bad = parent.finish(s, t, fence)
         label = f"{name} finishes tick {t} (fence {fence})"
         if written:
@@ -942,26 +1030,55 @@ class _Delivery:
         else:
             parent.emit(f"{label}: refused", self.left(after, *self.refused), bad)
         late = add(s.late, Late("finish", 0, t, fence))
-        failed = self.failed(s)
         label = f"{name} loses the connection in its finish of tick {t} (fence {fence})"
-        parent.fault("finish late", f"{label}: the handler raises", self.left(failed, again)._replace(late=late))
-        parent.fault("finish late", f"{label} and will repeat it", s._replace(late=late))
-        self.fails(f"{name}'s handler fails in tick {t} (fence {fence})", failed)
-        late = add(s.late, Late("fail", 0, t, fence))
         parent.fault(
-            "fail late",
-            f"{name} loses the connection in its retry of tick {t} (fence {fence})",
-            self.left(failed, again)._replace(late=late),
+            "finish late", f"{label}: the handler raises", self.left(self.failed(s), again)._replace(late=late)
         )
+        parent.fault("finish late", f"{label} and will repeat it", s._replace(late=late))
+
+    def commits_portion(self) -> None:
+        """Without an answer, the attempt can only fail. The model counts this failure, and the code does not."""
+        parent, x, s = self.parent, self.x, self.parent.s
+        what, on = f"portion {x.portion} of tick {x.tick} (fence {x.fence})", x._replace(portion=x.portion + 1)
+
+        def unsure(state: State) -> State:
+            if self.rules.unsure == "stops":
+                return self.left(self.failed(state), x._replace(phase="f"))
+            return self.left(state, x if self.rules.unsure == "repeats" else on)
+
+        after, written, bad = parent.portion(s, x.tick, x.fence, x.portion)
+        if not written:
+            parent.emit(f"{self.name} commits {what}: refused", self.left(s, *self.refused))
+            return
+        parent.emit(f"{self.name} commits {what}", self.left(after, on), bad)
+        parent.fault("portion lost", f"{self.name} commits {what}, the answer is lost", unsure(after), bad)
+        late = s._replace(late=add(s.late, parent.next_commit(x)))
+        parent.fault("portion late", f"{self.name} loses the connection in {what}", unsure(late))
+
+    def waits(self) -> None:
+        """Add the ways of a run with pending writes besides its group. A release races with a group that is under way."""
+        parent, x, s = self.parent, self.x, self.parent.s
+        self.fails(f"{self.name} gives up the writes of tick {x.tick} (fence {x.fence})", self.failed(s))
+        self.hands_back(s._replace(late=add(s.late, parent.next_commit(x))))
+        if self.rules.other_way and parent.mine(s.runs[x.tick], x.fence):
+            label = f"{self.name} stores the success of tick {x.tick} outside a group (fence {x.fence})"
+            parent.emit(label, *parent.over(self.left(s), x.tick, "succeeded"))
+
+    def hands_back(self, s: State) -> None:
+        """Add the steps that give the run or its message back before the attempt has ended."""
+        parent, x, name = self.parent, self.x, self.name
+        t, fence, r = x.tick, x.fence, s.runs[x.tick]
         if r and r.cancel and self.rules.cancel_on_release:
-            pass  # the store rejects the release, and the worker cancels the run as above
+            pass  # the store rejects the release, and the worker cancels the run
         elif parent.mine(r, fence) and x.here:
             row = r._replace(state="w", owner=0, fence=0, holder=0)
             after = parent.run(self.left(s), t, row)
             after = after._replace(messages=add(s.messages, Message(t, x.dispatch, "Q")))
             parent.fault("release", f"{name} drains: releases tick {t}", after)
         if self.rules.guard_copies and x.here:
-            copied = self.left(s, x._replace(here=0))._replace(messages=add(s.messages, Message(t, x.dispatch, "L")))
+            copied = self.left(parent.s, x._replace(here=0))._replace(
+                messages=add(s.messages, Message(t, x.dispatch, "L"))
+            )
             parent.emit(f"{name} puts a guard copy of tick {t} into the ladder and acks", copied)
 
     def failed(self, s: State) -> State:
@@ -969,7 +1086,7 @@ class _Delivery:
         r = s.runs[self.x.tick]
         if r is None or not self.x.fence or self.parent.superseded(r, self.x.fence):
             return s
-        return s._replace(runs=put(s.runs, self.x.tick, r._replace(failures=min(ATTEMPTS, r.failures + 1))))
+        return s._replace(runs=put(s.runs, self.x.tick, r._replace(failures=min(self.rules.attempts, r.failures + 1))))
 
     def fails(self, label: str, s: State) -> None:
         """Write a failure under its fence, and settle the message accordingly."""

@@ -17,6 +17,12 @@ QUICK = (
     "8-verdict",
     "9-returned",
     "10-one-number",
+    "12-fence",
+    "12-repeat",
+    "12-other-way",
+    "13-repeats",
+    "13-skips",
+    "portion-redrive",
     "no-recovery",
 )
 
