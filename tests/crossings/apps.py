@@ -1,6 +1,6 @@
 """The versions of two apps. Deploys start their workers in any order.
 
-The handlers do nothing: the machine decides when and how each attempt ends. `n` identifies the data of a job.
+The handlers only record writes, if anything: the machine decides when and how each attempt ends. `n` identifies the data of a job.
 """
 
 from __future__ import annotations
@@ -8,19 +8,27 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from rota import App, Breaker, Each, Limit, Retry, cron, every
+from rota import App, Breaker, Call, Context, Each, Limit, Retry, after, cron, every
 
 START = datetime(2041, 1, 1, 0, 10, tzinfo=UTC)
 CAMPAIGN_END = START + timedelta(days=2)
 CUSTOMERS = ("ann", "CORP\\Łódź", f"{'x' * 70}1", f"{'x' * 70}2")
 RETRY = Retry(attempts=2, base="20s")
 BREAKER = Breaker(on=(ConnectionError,), failures=0.75, of=4, within="10m", pause="1m", cap="4m")
+WRITERS = ("sync", "mail", "fetch")
+"""The handlers that take effect through `ctx.write` and `ctx.follow`."""
 
 
 def plain(n: int, customer: str) -> None: ...
 
 
 def with_memo(n: int, customer: str, memo: str = "") -> None: ...
+
+
+def writing(ctx: Context, n: int, customer: str) -> None:
+    """The job that follows never becomes due, so the machine only has to count it."""
+    ctx.write("insert into effect (job, fence) values (:job, :fence)", {"job": ctx.job_id, "fence": ctx.fence})
+    ctx.follow(Call("receipt", {}, "receipts"), after("3000d"))
 
 
 def pay(version: int) -> App:
@@ -35,7 +43,7 @@ def pay(version: int) -> App:
     app.handler(with_memo if version >= 2 else plain, name="transfer", retry=RETRY, limit=bank)
     if version >= 2:
         app.handler(plain, name="refund", retry=RETRY, limit=bank)
-    sync = app.handler(plain, name="sync", retry=RETRY, limit=Limit("ledger", running=1))
+    sync = app.handler(writing, name="sync", retry=RETRY, limit=Limit("ledger", running=1))
     index = app.handler(with_memo if version >= 1 else plain, name="index", retry=RETRY)
     app.schedule("bonus", index.call(0, "ann"), every("5m", max_runs=1))
     app.schedule("campaign", index.call(0, "ann"), cron("0 9 * * *", end=CAMPAIGN_END))
@@ -48,12 +56,12 @@ def crm(version: int) -> App:
     """Version 1 adds a rate. Version 2 tightens it, and limits `sync`, whose name the other app uses as well."""
     app = App("crm")
     smtp = Limit("smtp", running=4, key="customer", breaker=BREAKER)
-    app.handler(plain, name="mail", retry=RETRY, limit=smtp)
+    app.handler(writing, name="mail", retry=RETRY, limit=smtp)
     hooks = Limit("hooks", running=4, key="customer", breaker=replace(BREAKER, per_key=True))
     app.handler(plain, name="notify", retry=RETRY, limit=hooks)
     api = (None, Limit("api", rate="2/m"), Limit("api", rate="1/m"))[version]
-    app.handler(plain, name="fetch", retry=RETRY, limit=api)
-    app.handler(plain, name="sync", retry=RETRY, limit=Limit("contacts", running=2) if version == 2 else None)
+    app.handler(writing, name="fetch", retry=RETRY, limit=api)
+    app.handler(writing, name="sync", retry=RETRY, limit=Limit("contacts", running=2) if version == 2 else None)
     return app
 
 

@@ -22,6 +22,7 @@ STEPS = 120
 """The number of steps of a seed."""
 PROMISES = (
     promises.OneEffectForEachTick,
+    promises.WritesCommitWithTheirRun,
     promises.NoTickIsLost,
     promises.NoJobDiesByItself,
     promises.OldDataNeverWins,

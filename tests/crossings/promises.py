@@ -11,7 +11,7 @@ from rota.sched.model.gates import stored_key
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.sched.scheduler.simulated import DEFAULTS
 
-from tests.crossings.apps import BREAKER, CAMPAIGN_END
+from tests.crossings.apps import BREAKER, CAMPAIGN_END, WRITERS
 from tests.crossings.model import expect
 from tests.crossings.world import Promise
 
@@ -42,6 +42,31 @@ class OneEffectForEachTick(Promise):
             expect(len(ticks) <= job.most, f"{job} has max_runs={job.most}, but the runs {ticks}")
         if job.name == "campaign" and not run.extra:
             expect(datetime.fromisoformat(run.tick) <= CAMPAIGN_END, f"{run} is after the end of its schedule")
+
+
+class WritesCommitWithTheirRun(Promise):
+    """The store has the row and the following job of each attempt that has succeeded, and of no other."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._fences: dict[Run, int] = {}
+        self._owed: list[tuple[str, int]] = []
+
+    def began(self, run: Run, attempt: Attempt) -> None:
+        self._fences[run] = attempt.run.fence
+
+    def ended(self, run: Run, error: Exception | None, end: End) -> None:
+        if run.job.handler not in WRITERS:
+            return
+        if error is None:
+            expect(end.kind == "succeeded", f"the writes of {run} have failed: {end.error}")
+            self._owed.append((run.job.id, self._fences[run]))
+        with self.world.place.engine.connect() as connection:
+            jobs = "rota.job" if connection.dialect.name == "postgresql" else "rota_job"
+            rows = sorted(map(tuple, connection.exec_driver_sql("select job, fence from effect")))
+            followers = connection.exec_driver_sql(f"select count(*) from {jobs} where queue = 'receipts'").scalar()
+        expect(rows == sorted(self._owed), f"the rows are {rows}, but these attempts have succeeded: {self._owed}")
+        expect(followers == len(rows), f"{followers} jobs follow {len(rows)} runs")
 
 
 class NoTickIsLost(Promise):

@@ -15,6 +15,7 @@ from rota.sched.base import ids
 from rota.sched.store import open_store
 from rota.sched.store.postgres.jobs.lanes import START as LONG_AGO
 from rota.sched.store.sql.store import SqlStore
+from rota.workers.connection_pools import Pools
 
 from tests.clock import Clock
 from tests.crossings.apps import START
@@ -78,4 +79,8 @@ def seeded_store(url: str, seed: int) -> Iterator[Sqlite | Postgres]:
         place = (Sqlite if url.startswith("sqlite") else Postgres)(url, stack)
         place.engine = place.store.engine("programs", 1)
         stack.callback(place.engine.dispose)
+        place.pools = Pools(place.store, 1)
+        stack.callback(place.pools.write_engine.dispose)
+        with place.engine.begin() as connection:
+            connection.exec_driver_sql("create table effect (job text, fence bigint)")
         yield place

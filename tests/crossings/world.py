@@ -116,7 +116,7 @@ class World:
         self.wait(timedelta(minutes=1))
 
     def start_worker(self, app: App) -> SimulatedWorker:
-        self.workers.append(SimulatedWorker(self.client, app))
+        self.workers.append(SimulatedWorker(self.client, app, pools=self.place.pools))
         self.model.apps.append(app)
         return self.workers[-1]
 
@@ -180,7 +180,7 @@ class World:
         run.state = "running"
         self.attempts.append(Open(worker, attempt, message))
         try:
-            RunContext(attempt, None, Trusted()).call()
+            RunContext(attempt, self.place.pools, Trusted()).call()
         except Exception as error:  # noqa: BLE001 - `judge` decides
             run.refused.append(self.now)
             self.end(self.attempts[-1], error, wanted=False)
@@ -189,6 +189,7 @@ class World:
         """Ends an attempt with success, or with an error that the machine has `wanted` or not."""
         self.tick()
         run, end = attempt.message.run, attempt.worker.end(attempt.attempt, None, error, defers=True)
+        end = end._replace(kind="succeeded") if end.kind == "completed" else end
         self.attempts.remove(attempt)
         self.say(f"  {run} ended with {error!r}: {end.kind}")
         self.tell("ended", run, error, end)
