@@ -36,6 +36,11 @@ LANES = "sched/store/postgres/jobs/lanes.py"
 TRANSACTION = "workers/transaction.py"
 CHILD = "workers/isolated_child.py"
 ISOLATED = "workers/isolated.py"
+GROUP = "workers/group_commit.py"
+WRITE_LANES = "workers/write_lanes.py"
+RECORDING = "workers/writes.py"
+CONTEXT = "workers/context.py"
+SQL_CHECKPOINTS = "sched/store/sql/checkpoints.py"
 
 CONFORMANCE = "tests/store/test_conformance.py::"
 POSTGRES = "tests/store/test_postgres.py::"
@@ -46,6 +51,9 @@ EDITS = "tests/store/test_edits.py::"
 CLAIMS = "tests/store/test_claims.py::"
 PLANS = "tests/store/test_plans.py::"
 HANDLERS = "tests/store/test_context.py::"
+WRITES = "tests/store/test_writes.py::"
+WRITE_EDGES = "tests/store/test_write_edges.py::"
+UNIT_WRITES = "tests/unit/test_pipeline_writes.py::"
 PROCESSES = "tests/integration/test_isolated.py::"
 INGEST = "tests/integration/test_ingest.py::"
 UNIT_PIPELINE = "tests/unit/test_pipeline.py::"
@@ -79,6 +87,14 @@ class Mutation(NamedTuple):
 FINISH_STATE = Edit(WORKING, "= x.xfence and r.state = 'running'\n  returning r.*", "= x.xfence\n  returning r.*")
 RETRY_FENCE = Edit(WORKING, "'retrying' end, owner = null, fence = null,", "'retrying' end, owner = null,")
 RECOVERY_FENCE = Edit(DUTIES, "owner = null, fence = null, losses", "owner = null, losses")
+STALE_WRITES = WRITES + "test_the_writes_of_an_attempt_that_has_lost_its_run_are_left_out[sqlite]"
+FAILING_WRITE = WRITES + "test_a_failing_statement_fails_only_its_own_run_and_undoes_all_its_writes[text-postgres]"
+LOST_GROUP = WRITES + "test_a_group_is_repeated_without_effect_if_the_answer_to_its_commit_is_lost[sqlite]"
+JOINING_WRITES = WRITES + "test_pending_writes_join_the_next_transaction_that_commits[False-sqlite]"
+OVERTAKING = WRITES + "test_nothing_is_stored_ahead_of_pending_writes_and_no_write_follows_the_handler"
+LOST_PORTION = WRITE_EDGES + "test_an_attempt_commits_nothing_after_a_portion_without_an_answer"
+REDRIVEN = WRITES + "test_only_a_committed_checkpoint_survives_a_redrive_and_none_survives_its_run"
+COPIED = WRITES + "test_values_are_bound_and_copied[sqlite]"
 
 MUTATIONS = (
     # Rule 1: the state `running` and the fence.
@@ -1003,5 +1019,197 @@ MUTATIONS = (
             ),
         ),
         (f"{CROSSINGS}[118]",),
+    ),
+    # Rule 12: writes commit with the completion of their run, under its fence.
+    Mutation("group-writes-without-fence", 12, (Edit(GROUP, " if end.key not in refused]", "]"),), (STALE_WRITES,)),
+    Mutation(
+        "repeated-group-writes-again",
+        12,
+        (Edit(GROUP, "if end.key not in refused]", "if end.key not in refused or group[n][0].sent]"),),
+        (LOST_GROUP,),
+    ),
+    Mutation(
+        "group-drops-following-jobs",
+        12,
+        (Edit(GROUP, "for job in attempt.pending.jobs]", "for job in ()]"),),
+        (STALE_WRITES,),
+    ),
+    Mutation(
+        "completion-commits-before-writes",
+        12,
+        (
+            Edit(
+                GROUP,
+                "            with store.seal(connection):\n",
+                "            store.complete(connection, [end for _, end in group], patience)\n            connection.commit()\n            connection.begin()\n            with store.seal(connection):\n",
+            ),
+        ),
+        (FAILING_WRITE,),
+    ),
+    Mutation(
+        "group-without-answer-is-not-repeated",
+        12,
+        (Edit(WRITE_LANES, "(failure.contended or failure.away) and", "failure.contended and"),),
+        (LOST_GROUP,),
+    ),
+    Mutation(
+        "locked-run-loses-its-writes",
+        12,
+        (Edit(WRITE_LANES, "and outcome[end.key].locked:", "and False:"),),
+        (WRITE_EDGES + "test_a_group_reports_no_end_of_a_run_that_a_user_has_locked",),
+    ),
+    Mutation(
+        "success-bypasses-the-lanes",
+        12,
+        (Edit(PIPELINE, "self.writes.put(attempt, end)", "self._end(attempt, end)"),),
+        (UNIT_WRITES + "test_only_a_group_stores_the_success_of_a_run_with_writes",),
+    ),
+    Mutation(
+        "failed-handler-commits-its-writes",
+        12,
+        (Edit(PIPELINE, ' is not NOTHING and end.kind == "succeeded":', " is not NOTHING:"),),
+        (UNIT_WRITES + "test_a_handler_that_raises_leaves_its_writes_out",),
+    ),
+    Mutation(
+        "failed-writes-end-in-success",
+        12,
+        (
+            Edit(
+                PIPELINE,
+                "self._pass_on(attempt, judge(attempt, None, error, random.random(), elapsed), error)",
+                'self._end(attempt, attempt.end("succeeded"))',
+            ),
+        ),
+        (UNIT_WRITES + "test_an_attempt_whose_writes_fail_is_retried",),
+    ),
+    Mutation(
+        "lone-run-succeeds-despite-failed-writes",
+        12,
+        (Edit(GROUP, "if attempt.error is not None:", "if False:"),),
+        (WRITES + "test_the_sandbox_commits_writes_once_and_reports_their_errors",),
+    ),
+    Mutation(
+        "lone-run-skips-its-writes",
+        12,
+        (Edit(GROUP, "or not attempt.pending:", "or attempt.pending:"),),
+        (WRITE_EDGES + "test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_lost",),
+    ),
+    Mutation(
+        "transaction-drops-pending-writes", 12, (Edit(TRANSACTION, "in pending.writes:", "in ():"),), (JOINING_WRITES,)
+    ),
+    Mutation(
+        "rollback-drops-pending-writes",
+        12,
+        (Edit(TRANSACTION, "attempt.pending = self._before", "_ = self._before"),),
+        (JOINING_WRITES,),
+    ),
+    Mutation(
+        "write-after-the-completion", 12, (Edit(CONTEXT, "if attempt.completed:", "if False:"),), (JOINING_WRITES,)
+    ),
+    Mutation("write-after-the-handler", 12, (Edit(CONTEXT, "if attempt.over:", "if False:"),), (OVERTAKING,)),
+    Mutation(
+        "checkpoint-overtakes-writes",
+        12,
+        (Edit(CONTEXT, "pending is not writes.NOTHING and", "pending is None and"),),
+        (OVERTAKING,),
+    ),
+    # Rule 13: a checkpoint's commit without an answer.
+    Mutation(
+        "lost-portion-is-not-noted",
+        13,
+        (Edit(TRANSACTION, "attempt.unsure = not last and", "attempt.unsure = False and"),),
+        (LOST_PORTION,),
+    ),
+    Mutation(
+        "transaction-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.unsure:", "if False:"),), (LOST_PORTION,)
+    ),
+    Mutation(
+        "checkpoint-after-lost-portion", 13, (Edit(CONTEXT, "if self._attempt.unsure:", "if False:"),), (LOST_PORTION,)
+    ),
+    Mutation(
+        "success-after-lost-portion",
+        13,
+        (Edit("workers/judge_attempt.py", "error is None and not attempt.unsure:", "error is None:"),),
+        (LOST_PORTION,),
+    ),
+    # Committed checkpoints, and the values of writes.
+    Mutation(
+        "portion-without-fence",
+        1,
+        (Edit(WORKING, "            )\n        return refused\n", "            )\n        return {}\n"),),
+        (WRITES + "test_a_portion_commits_with_its_checkpoint_under_the_fence[False-postgres]",),
+    ),
+    Mutation(
+        "sql-portion-without-fence",
+        1,
+        (
+            Edit(
+                "sched/store/sql/begin_and_end.py",
+                "if run.losses)\n        return refused",
+                "if run.losses)\n        return {}",
+            ),
+        ),
+        (WRITES + "test_a_portion_commits_with_its_checkpoint_under_the_fence[False-sqlite]",),
+    ),
+    Mutation(
+        "redrive-forgets-checkpoint",
+        0,
+        (Edit(WORKING, "case when r.lineage is not null then", "case when false then"),),
+        (REDRIVEN + "[postgres]",),
+    ),
+    Mutation(
+        "redrive-finds-first-checkpoint",
+        0,
+        (Edit(WORKING, "set request = excluded.request where", "set request = k.request where"),),
+        (REDRIVEN + "[postgres]",),
+    ),
+    Mutation(
+        "dead-run-loses-checkpoint",
+        0,
+        (
+            Edit(
+                "sched/store/postgres/upkeep/drop_old_history.py",
+                " and not exists (select from rota.dead where {_SAME_TICK})",
+                "",
+            ),
+        ),
+        (REDRIVEN + "[postgres]",),
+    ),
+    Mutation(
+        "sql-redrive-forgets-checkpoint",
+        0,
+        (Edit(SQL_CHECKPOINTS, "if run.lineage is None or", "if True or"),),
+        (REDRIVEN + "[sqlite]",),
+    ),
+    Mutation(
+        "sql-redrive-finds-first-checkpoint",
+        0,
+        (Edit(SQL_CHECKPOINTS, ".values(request=request)", ".values(request=rows[0][0])"),),
+        (REDRIVEN + "[sqlite]",),
+    ),
+    Mutation(
+        "sql-dead-run-loses-checkpoint",
+        0,
+        (Edit(SQL_CHECKPOINTS, "_TICK), LIVE_OR_DEAD)", "_TICK), r.ended_at.is_(None))"),),
+        (REDRIVEN + "[sqlite]",),
+    ),
+    Mutation(
+        "text-shares-its-values",
+        0,
+        (Edit(RECORDING, "_copy(given[name], name)", "given[name]"),),
+        (WRITE_EDGES + "test_sql_text_has_a_copy_of_each_value",),
+    ),
+    Mutation(
+        "statement-shares-its-parameters",
+        0,
+        (Edit(RECORDING, "{name: _copy(value, name) for", "{name: value for"),),
+        (COPIED,),
+    ),
+    Mutation("statement-shares-its-own-values", 0, (Edit(RECORDING, "{**changing, **given}", "given"),), (COPIED,)),
+    Mutation(
+        "values-are-copied-shallowly",
+        0,
+        (Edit(RECORDING, "copy.deepcopy(value)", "copy.copy(value)"),),
+        (WRITE_EDGES + "test_sql_text_has_a_copy_of_each_value",),
     ),
 )
