@@ -1113,6 +1113,27 @@ MUTATIONS = (
         (Edit(CONTEXT, "pending is not writes.NOTHING and", "pending is None and"),),
         (OVERTAKING,),
     ),
+    Mutation(
+        "success-beside-an-open-block",
+        12,
+        (Edit(TRANSACTION, "attempt.pending = True,", "attempt.pending = False,"),),
+        (WRITES + "test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block",),
+    ),
+    Mutation(
+        "two-attempts-in-one-group",
+        12,
+        (
+            Edit(WRITE_LANES, "if end.key in group:", "if False:"),
+            Edit(WRITE_LANES, "group[end.key] = entry", "group[attempt] = entry"),
+        ),
+        (WRITES + "test_of_two_attempts_of_a_run_only_the_later_one_writes[1-sqlite]",),
+    ),
+    Mutation(
+        "lone-completion-without-fence",
+        12,
+        (Edit(WORKING, "and fence = %s and state", "and %s > 0 and state"),),
+        (WRITE_EDGES + "test_a_lone_attempt_cannot_complete_a_run_that_a_later_one_has",),
+    ),
     # Rule 13: a checkpoint's commit without an answer.
     Mutation(
         "lost-portion-is-not-noted",
@@ -1129,7 +1150,7 @@ MUTATIONS = (
     Mutation(
         "success-after-lost-portion",
         13,
-        (Edit("workers/judge_attempt.py", "error is None and not attempt.unsure:", "error is None:"),),
+        (Edit("workers/judge_attempt.py", "(attempt.unsure or attempt.joined):", "attempt.joined:"),),
         (LOST_PORTION,),
     ),
     # Committed checkpoints, and the values of writes.

@@ -1,4 +1,4 @@
-"""Writes and portions whose commit has no answer, a locked run, and values that change after `ctx.write`."""
+"""Writes and portions whose commit has no answer, runs that are locked or taken, and values that change after `ctx.write`."""
 
 from __future__ import annotations
 
@@ -33,6 +33,17 @@ async def test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_los
     monkeypatch.setattr(group_commit, "commit", lost)
     end = group_commit.end_alone(worker.pools, ctx._attempt, judge(ctx._attempt, None, None, 0.5), 0.5)
     assert (end.kind, worker.states([ctx]), place.sql("select cents from charge")) == ("completed", ["succeeded"], [1])
+
+
+@on(POSTGRES, "sqlite")
+async def test_a_lone_attempt_cannot_complete_a_run_that_a_later_one_has(worker, place):
+    (ctx,), house = worker.begin(), worker.house
+    house.run(place.store.leave(house.shown(ctx.job_id).runs[0]["owner"]))
+    house.recover(scheduler := house.join())
+    house.begin(house.join("worker"), *house.claim(scheduler))
+    ctx.write(INSERT, {"id": 1})
+    end = group_commit.end_alone(worker.pools, ctx._attempt, judge(ctx._attempt, None, None, 0.5), 0.5)
+    assert (end.kind, worker.states([ctx]), place.charges()) == ("release", ["running"], [])
 
 
 @on(POSTGRES, "sqlite")
