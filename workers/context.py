@@ -106,7 +106,7 @@ class RunContext:
                 "let the handler wait for its threads and tasks"
             )
         for each in self._open:
-            each.open_guard()
+            each.check_inside()
 
     def _refuse_if_pending(self, what: str, remedy: str) -> None:
         if self._attempt.pending is not writes.NOTHING and not self._open:

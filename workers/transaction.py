@@ -6,6 +6,7 @@ import asyncio
 import threading
 import time
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -29,6 +30,9 @@ if TYPE_CHECKING:
     from rota.workers.transaction_guard import Guard
 
 T = TypeVar("T")
+
+_INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
+"""The latest block that this thread or task has entered, or the one that has started it."""
 
 
 class HandlerTransaction:
@@ -62,11 +66,15 @@ class HandlerTransaction:
 
     def __enter__(self) -> Any:
         self._async = False
-        return run_now(self._open(self._pools.engine))
+        connection = run_now(self._open(self._pools.engine))
+        _INSIDE.set(self)
+        return connection
 
     async def __aenter__(self) -> Any:
         self._async = True
-        return await run_awaited(self._open(await self._pools.load_async_engine()))
+        connection = await run_awaited(self._open(await self._pools.load_async_engine()))
+        _INSIDE.set(self)
+        return connection
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         self._end_if_forked(error)
@@ -99,7 +107,7 @@ class HandlerTransaction:
             )
         self._refuse_if_forked()
         with self._lock:
-            self.open_guard().before_submit()
+            self._open_guard().before_submit()
             return self._pools.store.drive(self._connection, txn)
 
     async def arun(self, txn: Transaction[T]) -> T:
@@ -108,7 +116,7 @@ class HandlerTransaction:
             return self.run(txn)
         self._refuse_if_forked()
         async with self._turn:
-            await self._in_sync(lambda _: self.open_guard().before_submit())
+            await self._in_sync(lambda _: self._open_guard().before_submit())
             return await self._pools.store.adrive(self._connection, txn)
 
     def replace_checkpoint(self, text: str) -> None:
@@ -116,8 +124,16 @@ class HandlerTransaction:
         if self._checkpoint is not None:
             self._checkpoint = committable(text)
 
-    def open_guard(self) -> Guard:
-        """Raises Refused unless the handler is inside the block."""
+    def check_inside(self) -> None:
+        """Raises Refused unless the caller is inside the block. A rollback would drop the write of a bystander without a word."""
+        self._open_guard()
+        if _INSIDE.get() is not self:
+            raise Refused(
+                f"run {self._attempt.run.key}: another thread or task has a ctx.transaction() open, whose rollback would drop this "
+                "write: wait for that block, or write in its own thread or task"
+            )
+
+    def _open_guard(self) -> Guard:
         if self._guard is None:
             raise Refused(
                 f"run {self._attempt.run.key}: another thread or task is entering or leaving ctx.transaction(), so this write can be "

@@ -9,6 +9,7 @@ Two groups can deadlock where single runs would not. After a conflict, the group
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import threading
 import time
@@ -48,6 +49,7 @@ SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
 """Up to these limits, runs in the lanes take no slot of the worker. The next group then fills while one commits."""
 TURN_SECONDS, TURNS_FOR = 1.0, 10.0
 """The longest wait for a turn, and for how long after a conflict groups take turns."""
+_WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of another transaction"})
 
 
 @dataclass(eq=False)
@@ -174,7 +176,10 @@ class WriteLanes:
         if not self._wanted(attempt):
             return False
         since = self.since[attempt] = self.since[attempt] or time.monotonic()
-        if (failure.contended or failure.away) and time.monotonic() - since < WAIT_SECONDS:
+        now, timeout = time.monotonic(), attempt.timeout
+        stopped = attempt.cancelled or (timeout is not None and now > (attempt.started or attempt.began) + timeout)
+        if (failure.away or (failure.contended and not stopped)) and now - since < WAIT_SECONDS:
+            attempt.progress = _WAITS if failure.contended else attempt.progress
             return True
         self._remove(attempt)
         self.failed(attempt, failure.error)

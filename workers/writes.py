@@ -124,6 +124,8 @@ def _inspect(statement: Any, keys: tuple[str, ...], dialect: sa.Dialect) -> _Ins
         compiled: Any = statement.compile(dialect=dialect, column_keys=list(keys))
         sql_text.read(str(compiled), dialect.name)
         binds = {name: bind for bind, name in compiled.bind_names.items()}
+        if not isinstance(statement, sa.TextClause):
+            _check_keys(statement, keys, {*binds, *(bind.key for bind in binds.values())})
         defaults = [column.default for column in compiled.insert_prefetch]
         defaults += [column.onupdate for column in compiled.update_prefetch]
         calls_user = any(each.is_callable for each in defaults) or any(
@@ -133,6 +135,24 @@ def _inspect(statement: Any, keys: tuple[str, ...], dialect: sa.Dialect) -> _Ins
         values = {name: bind.value for name, bind in binds.items() if bind.value is not None}
         known[keys, dialect.name] = _Inspected(str(compiled), required, values, calls_user)
     return known[keys, dialect.name]
+
+
+def _check_keys(statement: Any, keys: tuple[str, ...], used: set[str]) -> None:
+    """Refuses parameters that SQLAlchemy's connection would drop, or would take in another way than an ORM session."""
+    import sqlalchemy as sa  # noqa: PLC0415 - as above
+
+    remedy = "put the values into .values(...) and .where(...), or use a session in ctx.transaction()"
+    if unused := [key for key in keys if key not in used]:
+        raise UsageError(
+            f"ctx.write has no column or parameter {unused[0]!r} in its statement: name a column, or {remedy}"
+        )
+    if not keys or (entity := statement.entity_description.get("entity")) is None:
+        return
+    mapper = sa.inspect(entity).mapper
+    if isinstance(statement, sa.Update) and statement.whereclause is None:
+        raise UsageError(f"ctx.write would update all rows of {mapper.class_.__name__}, not one by its key: {remedy}")
+    if isinstance(statement, sa.Insert) and not (mapper.polymorphic_on is None and mapper.version_id_col is None):
+        raise UsageError(f"ctx.write would not set the type or the version of a {mapper.class_.__name__}: {remedy}")
 
 
 def _each(parameters: object) -> Iterable[Mapping[str, Any]]:

@@ -167,7 +167,7 @@ class Context(Protocol):
         """Stores a JSON value of at most 64 kB for later attempts, which read it from `last_checkpoint`. For sync handlers.
 
         The checkpoint survives the death of the worker. Raises Superseded if the run was taken from this attempt.
-        Inside `ctx.transaction()`, a rollback undoes the checkpoint. Outside it, raises Refused if writes are pending.
+        Inside `ctx.transaction()`, an exception that leaves the block undoes the checkpoint. Outside it, raises Refused if writes are pending.
         """
 
     async def acheckpoint(self, value: Any) -> None:

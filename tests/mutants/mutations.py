@@ -1049,7 +1049,7 @@ MUTATIONS = (
     Mutation(
         "group-without-answer-is-not-repeated",
         12,
-        (Edit(WRITE_LANES, "(failure.contended or failure.away) and", "failure.contended and"),),
+        (Edit(WRITE_LANES, "(failure.away or (failure.contended and not stopped)) and", "failure.contended and"),),
         (LOST_GROUP,),
     ),
     Mutation(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from contextvars import ContextVar, copy_context
 from functools import cached_property
 
@@ -20,6 +21,7 @@ from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
 from rota.workers.judge_attempt import judge
 from rota.workers.simulated import Trusted
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 from tests.waiting import until_async
@@ -29,6 +31,23 @@ app = App("mail")
 INSERT = "insert into charge (id, cents) values (:id, 0)"
 ADD = "update charge set cents = cents + 1 where id = :id"
 CHARGE = sa.Table("charge", sa.MetaData(), sa.Column("id", sa.Integer), sa.Column("cents", sa.Integer))
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Payment(Base):
+    __tablename__ = "charge"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    amount: Mapped[int | None] = mapped_column("cents")
+
+
+class Versioned(Base):
+    __tablename__ = "versioned"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    version: Mapped[int] = mapped_column()
+    __mapper_args__ = {"version_id_col": version}  # noqa: RUF012 - as SQLAlchemy wants it
 
 
 @app.handler
@@ -69,7 +88,9 @@ class Worker:
         return [self.context(run) for run in begun]
 
     def context(self, run):
-        attempt = Attempt(DeliveredRun(None, None, run.key, "mail", 0.0), run, send, 0.0, checkpoint=run.checkpoint)
+        attempt = Attempt(
+            DeliveredRun(None, None, run.key, "mail", 0.0), run, send, time.monotonic(), checkpoint=run.checkpoint
+        )
         return RunContext(attempt, self.pools, Trusted())
 
     def put(self, contexts):
@@ -94,6 +115,7 @@ FORMS = {
     "text": lambda ctx, n: ctx.write(INSERT, {"id": n}),
     "text()": lambda ctx, n, text=sa.text(INSERT): ctx.write(text, {"id": n}),  # noqa: B008 - one statement for all runs
     "one insert()": lambda ctx, n, insert=CHARGE.insert(): ctx.write(insert, {"id": n}),  # noqa: B008 - as above
+    "ORM class": lambda ctx, n: ctx.write(sa.insert(Payment), {"id": n}),
     "values()": lambda ctx, n: ctx.write(CHARGE.insert().values(id=n)),
 }
 
@@ -191,7 +213,9 @@ async def test_halving_finds_the_run_that_breaks_a_deferred_constraint(worker, p
         ctx.write("insert into charge values (:n, :n)", {"n": n})
     await worker.commit(runs)
     assert place.charges() == [0, 1, 2, 3, 4, 5, 7, 8, 9, 100]
-    assert [(job, "charge_cents_key" in str(error)) for job, error in worker.errors.items()] == [(runs[6].job_id, True)]
+    assert {job: type(error) for job, error in worker.errors.items()} == {runs[6].job_id: sa.exc.IntegrityError}
+    with pytest.raises(sa.exc.IntegrityError, match="charge_cents_key"), runs[6].transaction():
+        pass
 
 
 @on(POSTGRES)
@@ -206,8 +230,9 @@ async def test_a_statement_that_ends_its_connection_fails_no_neighbour(worker, p
 
 
 @on_servers
-@pytest.mark.parametrize("too_long", [False, True])
-async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch, too_long):
+@pytest.mark.parametrize("end", ["unlocked", "too long", "cancelled"])
+async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch, end):
+    too_long = end != "unlocked"
     monkeypatch.setattr(write_lanes, "WAIT_SECONDS", float("inf"))
     place.sql("insert into charge values (0, 0), (1, 0), (2, 0)")
     runs = worker.begin(3)
@@ -218,7 +243,9 @@ async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch
         await worker.commit(runs, left=1)
         assert (worker.states(runs), worker.errors) == (["succeeded", "running", "succeeded"], {})
         if too_long:
-            monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 0.0)
+            await until_async(lambda: "wait for a lock" in str(runs[1]._attempt.progress), "the note")
+            runs[1]._attempt.cancelled = end == "cancelled"
+            monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 0.0 if end == "too long" else float("inf"))
             await worker.commit([])
     await worker.commit([])
     assert place.sql("select cents from charge order by id") == [1, 10 if too_long else 11, 1]
@@ -323,6 +350,10 @@ async def test_a_default_in_python_sees_the_context_variables_of_its_run(worker,
         ((INSERT, {"id": (n for n in ())}), "cannot copy the generator"),
         ((sa.text("commit"),), "no INSERT"),
         ((CHARGE.select(),), "cannot take a Select"),
+        ((CHARGE.insert(), {"id": 1, "cent": 2}), "no column or parameter 'cent'"),
+        ((sa.insert(Payment), {"id": 1, "amount": 2}), "no column or parameter 'amount'"),
+        ((sa.update(Payment), [{"id": 1, "cents": 2}]), "all rows of Payment"),
+        ((sa.insert(Versioned), {"id": 1}), "the version of a Versioned"),
         ((None,), "cannot take a NoneType"),
         ((INSERT, [{"id": 1}] * (writes.MOST_WRITES + 1)), r"1001 writes.*ctx\.transaction\(\)"),
         ((INSERT, {"id": "é" * (writes.MOST_BYTES // 2)}), r"bytes of writes.*ctx\.transaction\(\)"),
@@ -393,6 +424,22 @@ async def test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block
     with ctx.transaction():
         end = judge(ctx._attempt, None, None, 0.5)
     assert (end.kind, "still open" in end.reason) == ("retry", True)
+
+
+@on("sqlite")
+async def test_another_task_cannot_write_while_a_block_is_open(worker, place):
+    async def bystander():
+        await opened.wait()
+        ctx.write(INSERT, {"id": 1})
+
+    (ctx,), opened = worker.begin(), asyncio.Event()
+    task = asyncio.create_task(bystander())
+    async with ctx.transaction():
+        opened.set()
+        with pytest.raises(Refused, match="another thread or task"):
+            await task
+        await asyncio.to_thread(ctx.write, INSERT, {"id": 2})
+    assert place.charges() == [2]
 
 
 # Checkpoints.

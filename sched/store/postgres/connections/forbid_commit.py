@@ -46,16 +46,29 @@ def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
     try:
         yield
         if driver in _CHANGED:
-            with_driver(connection, lambda _: driver.execute(_RESET, prepare=False))
+            with _as_sqlalchemy_raises():
+                with_driver(connection, lambda _: driver.execute(_RESET, prepare=False))
     except BaseException as error:
         if not driver.closed:
             block.end(error)
         raise
     else:
-        block.end(None)
+        with _as_sqlalchemy_raises():
+            block.end(None)
     finally:
         del _HOLDERS[driver]
         _CHANGED.discard(driver)
+
+
+@contextmanager
+def _as_sqlalchemy_raises() -> Iterator[None]:
+    """A deferred constraint fails at the commit. A retry policy has to see the same error as for any other constraint."""
+    try:
+        yield
+    except psycopg.Error as error:
+        from sqlalchemy import exc  # noqa: PLC0415 - the engine has imported it
+
+        raise exc.DBAPIError.instance(None, None, error, psycopg.Error) from error
 
 
 def _begin(connection: sa.Connection, block: _Block, headroom: Headroom) -> Any:
