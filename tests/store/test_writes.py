@@ -233,7 +233,7 @@ async def test_a_statement_that_ends_its_connection_fails_no_neighbour(worker, p
 @pytest.mark.parametrize("end", ["unlocked", "too long", "cancelled"])
 async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch, end):
     too_long = end != "unlocked"
-    monkeypatch.setattr(write_lanes, "WAIT_SECONDS", float("inf"))
+    monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 1e6)
     place.sql("insert into charge values (0, 0), (1, 0), (2, 0)")
     runs = worker.begin(3)
     for n, ctx in enumerate(runs):
@@ -245,7 +245,7 @@ async def test_a_locked_row_holds_up_only_its_own_run(worker, place, monkeypatch
         if too_long:
             await until_async(lambda: "wait for a lock" in str(runs[1]._attempt.progress), "the note")
             runs[1]._attempt.cancelled = end == "cancelled"
-            monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 0.0 if end == "too long" else float("inf"))
+            monkeypatch.setattr(write_lanes, "WAIT_SECONDS", 0.0 if end == "too long" else 1e6)
             await worker.commit([])
     await worker.commit([])
     assert place.sql("select cents from charge order by id") == [1, 10 if too_long else 11, 1]
