@@ -115,6 +115,12 @@ class Attempt:
         return bool(self.handler.isolate) or self.run.blocked or self.run.losses >= LOSSES_LIMIT - 1
 
     @property
+    def plain(self) -> bool:
+        """Whether the attempt has nothing to store or report besides its end."""
+        used = self.completed or self.unsure or self.joined or self.superseded or self.dropped or self.result
+        return not used and self.pending is NOTHING and self.handler.limit is None
+
+    @property
     def timeout(self) -> float | None:
         """The time limit in seconds, from the job or else from the handler."""
         return self.handler.timeout if self.policy.timeout is None else self.policy.timeout

@@ -42,6 +42,7 @@ from rota.sched.model.states import is_idle, of_later_release
 from rota.workers import failure_log
 from rota.workers.attempt import Attempt, Bundle, DeliveredRun
 from rota.workers.breaker_reports import BreakerReports
+from rota.workers.garbage import Threshold
 from rota.workers.judge_attempt import after_lost_commit, judge
 from rota.workers.message_upkeep import MessageUpkeep
 from rota.workers.messages import FairQueue, Messages
@@ -115,6 +116,7 @@ class Pipeline:
         """The time when a run last began or ended."""
         self._short: deque[float] = deque()
         """The times when short runs ended within the last 0.1 s. The same number of runs may begin before slots are free."""
+        self._threshold = Threshold()
         self._doubtful: dict[RunKey, float] = {}
         """Runs that the store may have assigned in a lost answer, each with the time until which that is possible."""
         self._unknown: dict[str, float] = {}
@@ -263,6 +265,10 @@ class Pipeline:
         for attempt, value, error in ended:
             _average(self.run_seconds, attempt.delivered.queue, attempt.took)
             attempt.over = True
+            if value is None and error is None and attempt.plain:  # the rest would cost a short run a tenth of its time
+                self._outbox.append((attempt, End(attempt.run.key, attempt.run.fence, "succeeded")))
+                self._filled.set()
+                continue
             if isinstance(value, End):
                 end = value  # judged by the process of an isolated handler
             else:
@@ -428,6 +434,7 @@ class Pipeline:
         now = time.monotonic()
         while self._short and self._short[0] < now - 0.1:
             self._short.popleft()
+        self._threshold.follow(len(self._short))
         spared = len(self._locked) + self.writes.spared
         return min(BATCH, max(0, self.settings.concurrency + len(self._short) + spared - len(self.running)))
 
@@ -528,6 +535,7 @@ class Pipeline:
     def drop(self) -> None:
         """Ends the membership. Its messages and runs now belong to other workers."""
         self.open = False
+        self._threshold.follow(0)
         self.upkeep.return_waiting()
         for attempt in self.running.values():
             attempt.dropped = True

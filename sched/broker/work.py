@@ -29,8 +29,9 @@ MOST_RUNS = 500
 """The largest bundle that a member accepts."""
 
 _ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
-_IDS = re.compile(f"(?:{_ID.pattern})+")
 _TICK = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
+_HEX_AS_0 = str.maketrans("123456789abcdef", "0" * 15)
+_ID_FORM, _TICK_FORM = "00000000-0000-0000-0000-000000000000 ", "0000-00-00T00:00:00.000000Z "
 _loads = json.JSONDecoder().decode  # faster than `json.loads`, which checks the type of its argument first
 _dumps = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
@@ -72,9 +73,9 @@ def _usual(rows: Sequence[Any]) -> list[Work] | None:
     try:
         ids, ticks, numbers, handlers, tenants = zip(*rows, strict=True)
         usual = (
-            set(map(len, ids)) == {36}
-            and _IDS.fullmatch("".join(ids))
-            and all(datetime.fromisoformat(tick) and _TICK.fullmatch(tick) for tick in set(ticks))
+            " ".join([*ids, ""]).translate(_HEX_AS_0) == _ID_FORM * len(rows)
+            and " ".join([*ticks, ""]).translate(_HEX_AS_0) == _TICK_FORM * len(rows)
+            and all(map(datetime.fromisoformat, ticks))
             and set(map(type, numbers)) == {int}
             and 0 < min(numbers) <= max(numbers) < 1 << 63
             and all(isinstance(name, str) and len(name) <= 100 for name in {*handlers, *(set(tenants) - {None})})
