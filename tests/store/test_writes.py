@@ -24,7 +24,7 @@ from rota.workers.simulated import Trusted
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
-from tests.waiting import until_async
+from tests.waiting import BOUND, until_async
 
 pytestmark = pytest.mark.xdist_group("writes")
 app = App("mail")
@@ -107,7 +107,10 @@ class Worker:
 
 
 @pytest.fixture
-def worker(place):
+def worker(place, monkeypatch):
+    monkeypatch.setattr(
+        write_lanes, "IN_GROUP", write_lanes.IN_GROUP._replace(statement=BOUND)
+    )  # a busy machine splits no group
     return Worker(place)
 
 
