@@ -58,7 +58,7 @@ REPORTED = ("completed", "committing", "kept", "superseded", "progress")
 
 def order(attempt: Attempt) -> bytes:
     """Serializes an attempt for the process of its handler. The delivery stays in the worker."""
-    values = {f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name != "handler"}
+    values = {f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "pending"}}
     values["delivered"] = replace(attempt.delivered, delivery=None)
     return pickle.dumps((attempt.handler.name, values))
 
