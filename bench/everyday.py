@@ -103,7 +103,7 @@ def check_updates(bench: Bench, numbers: Sequence[int]) -> None:
 
 
 def some_negative(jobs: int) -> list[int]:
-    """Return different numbers, of which one in a hundred is negative."""
+    """Return distinct numbers. One in a hundred is negative."""
     return [-n if n % 100 == 50 else n for n in range(jobs)]
 
 

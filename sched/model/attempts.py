@@ -91,7 +91,7 @@ NO_RESULT = "null"
 COMMITTED = "committed checkpoints"
 """The scope under which stores keep a copy of each run's latest committed checkpoint, among the keys. No sender has it.
 
-A dead run has no checkpoint. A worker finds the copy when it begins a redriven run, whichever version has buried and redriven it.
+A dead run has no checkpoint. A worker finds the copy when it begins a redriven run, even if an older version redrove it.
 """
 
 EndKind = Literal[

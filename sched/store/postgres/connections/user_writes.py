@@ -100,7 +100,7 @@ def _pipeline(connection: sa.Connection, writes: Sequence[Write], first: int) ->
 
 
 def _exchange(server: PGconn, bound: Sequence[tuple[SqlText, Any, Any, Any]]) -> tuple[int, PGresult] | None:
-    """Sends statements with their types, formats and values. Returns the index and the result of the one that has failed."""
+    """Sends statements with their types, formats and values. Returns the index and the result of the first failure, if any."""
     server.enter_pipeline_mode()
     asked, prepared, failed = [], None, None
     for index, (statement, types, formats, values) in enumerate(bound):
