@@ -68,18 +68,19 @@ def run_children(settings: Settings, child: Callable[[Settings], int]) -> int:
     The exit code is 0 after all workers have drained. If one of the first workers cannot start, for example because the store is
     not migrated, all workers end, and its exit code is returned.
     """
-    stopping = threading.Event()
+    # A signal handler can interrupt any line, also one that has a lock. So it must not take one, as `Event.set` does.
+    signals: list[int] = []
     for number in STOP_SIGNALS:
-        signal.signal(number, lambda *_: stopping.set())
+        signal.signal(number, lambda received, _: signals.append(received))
     refusals, refuse = mp.Pipe(duplex=False)  # an exit code would not do: a handler can exit with any
     places = [_Place(partial(_spawn, settings, child, refuse), settings.lease) for _ in range(settings.processes)]
     first = {place.process.pid for place in places}
     refused = 0
-    while not (refused or stopping.wait(0.2)):
-        if refusals.poll():
+    while not (refused or signals):
+        if refusals.poll(0.2):
             pid, code = refusals.recv()
             refused = code if pid in first else 0
-        else:
+        elif not signals:
             for place in places:
                 place.tend()
     children = [place.process for place in places if place.due is None]
