@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.storable import loads, loads_by_name
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.attempts import End
+from rota.sched.model.parent import Parent
 from rota.sched.model.policy import NO_POLICY
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.workers.writes import NOTHING, Pending
@@ -119,6 +120,15 @@ class Attempt:
         """Whether the attempt has nothing to store or report besides its end."""
         used = self.completed or self.unsure or self.joined or self.superseded or self.dropped or self.result
         return not used and self.pending is NOTHING and self.handler.limit is None
+
+    @property
+    def as_parent(self) -> Parent | None:
+        """What the jobs inherit that this attempt submits. None if there is nothing."""
+        tenant, policy, app = self.run.tenant, self.policy, self.handler.app
+        if tenant is None and policy is NO_POLICY:
+            return None
+        parent = Parent(tenant if app and app.inherit_tenant else None, policy.meta, policy.dead)
+        return parent if any(parent) else None
 
     @property
     def timeout(self) -> float | None:

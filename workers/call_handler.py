@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
+from rota.sched.model.parent import PARENT
 from rota.workers import forks, lazy_results
 
 if TYPE_CHECKING:
@@ -59,6 +60,8 @@ def call(ctx: Context, attempt: Attempt) -> Any:
 
 def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     handler, before = attempt.handler, CURRENT.set(ctx)
+    if (parent := attempt.as_parent) is not PARENT.get():
+        PARENT.set(parent)  # the variables are this run's own
     try:
         if not (handler.hooks or tracing.on()):
             return _invoke(ctx, attempt, arguments)
@@ -73,6 +76,8 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
 
 async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     handler, before = attempt.handler, CURRENT.set(ctx)
+    if (parent := attempt.as_parent) is not PARENT.get():
+        PARENT.set(parent)  # the variables are this run's own
     try:
         if not (handler.hooks or tracing.on()):
             return await _ainvoke(ctx, attempt, arguments)

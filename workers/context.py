@@ -6,16 +6,18 @@ import json
 import math
 import threading
 import time
+from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from numbers import Real
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
-from rota.sched.client.plans import all_or_none
-from rota.sched.model.request import REASON_LIMIT, new_job
+from rota.sched.client.plans import BATCH, all_or_none
+from rota.sched.model.parent import PARENT
+from rota.sched.model.request import REASON_LIMIT, new_job, new_jobs
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers import call_handler, results, writes
@@ -23,17 +25,21 @@ from rota.workers.judge_attempt import unsure
 from rota.workers.transaction import HandlerTransaction, check
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from typing import Unpack
 
     import sqlalchemy as sa
+    from rota.sched.handlers.app import App
     from rota.sched.handlers.context import Parameters
     from rota.sched.member.heartbeat import Trust
     from rota.sched.model.job import Call, JobRef, NewJob
-    from rota.sched.model.request import Options
-    from rota.sched.store.transaction import Transaction, Work
+    from rota.sched.model.request import Options, Submittable
+    from rota.sched.store.transaction import Work
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 _RECORDING = threading.Lock()
 """The threads of a handler take turns to add their writes."""
@@ -65,6 +71,25 @@ class RunContext:
     def idempotency_key(self) -> str:
         return str(self._attempt.run.key)
 
+    @property
+    def is_last_attempt(self) -> bool:
+        attempt, run = self._attempt, self._attempt.run
+        policy = attempt.policy.retrying(attempt.handler.retry)
+        age = run.schedule_lag + run.queue_lag + time.monotonic() - attempt.began
+        return run.attempt >= policy.attempts or policy.over(age + policy.delay(run.attempt, 0.0))
+
+    @property
+    def tenant(self) -> str | None:
+        return self._attempt.run.tenant
+
+    @property
+    def meta(self) -> Mapping[str, Any]:
+        return deepcopy(self._attempt.policy.meta) or {}
+
+    @property
+    def app(self) -> App | None:
+        return self._attempt.handler.app
+
     def call(self) -> Any:
         """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""
         return call_handler.call(self, self._attempt)
@@ -81,7 +106,7 @@ class RunContext:
             self._record(writes.of_statement(statement, parameters, self._pools.write_engine.dialect))
 
     def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
-        self._record(writes.of_job(new_job(call, Once() if when is None else when, **options)))
+        self._record(writes.of_job(self._job(call, when, options)))
 
     def _record(self, more: writes.Pending) -> None:
         attempt = self._attempt
@@ -122,18 +147,39 @@ class RunContext:
         self._attempt.result = (value,)
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
-        via, txn = self._submission(new_job(call, Once() if when is None else when, **options))
-        return via.run(txn)[0]
+        return run_now(self._submit([self._job(call, when, options)], "run"))[0]
 
     async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
-        via, txn = self._submission(new_job(call, Once() if when is None else when, **options))
-        return (await via.arun(txn))[0]
+        return (await run_awaited(self._submit([self._job(call, when, options)], "arun")))[0]
 
-    def _submission(self, job: NewJob) -> tuple[HandlerTransaction | Pools, Transaction[list[JobRef]]]:
-        """The submit of a job, and what runs it."""
+    def submit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
+        return run_now(self._submit(self._as_parent(new_jobs, items), "run"))
+
+    async def asubmit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
+        return await run_awaited(self._submit(self._as_parent(new_jobs, items), "arun"))
+
+    def _job(self, call: Call, when: When | None, options: Options) -> NewJob:
+        return self._as_parent(new_job, call, Once() if when is None else when, **options)
+
+    def _as_parent(self, make: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Makes jobs that inherit from this run, also in a thread that the handler has started."""
+        before = PARENT.set(self._attempt.as_parent)
+        try:
+            return make(*args, **kwargs)
+        finally:
+            PARENT.reset(before)
+
+    def _submit(self, jobs: Sequence[NewJob], method: Literal["run", "arun"]) -> Work[list[JobRef]]:
+        """Stores jobs: all or none in the open transaction, and otherwise batch by batch."""
         self._refuse_if_pending("the job", "use ctx.follow, which stores it together with them, or submit it first")
         via = next(iter(self._open), None) or self._pools
-        return via, all_or_none(self._pools.store.submit([job], own_transaction=via is self._pools))
+        own, refs = via is self._pools, []
+        submits = [
+            self._pools.store.submit(jobs[n : n + BATCH], own_transaction=own) for n in range(0, len(jobs), BATCH)
+        ]
+        for txn in map(all_or_none, submits) if own or not submits else [all_or_none(*submits)]:
+            refs += yield getattr(via, method)(txn)
+        return refs
 
     def progress(self, fraction: float, note: str = "") -> None:
         if not isinstance(fraction, Real | Decimal) or not 0 <= float(fraction) <= 1:

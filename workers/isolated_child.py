@@ -26,6 +26,7 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.handlers.load_app import load_app
 from rota.sched.member.heartbeat import Trust
@@ -110,6 +111,7 @@ class _Child:
         self._orders = connection.makefile("rb")
         self._sending = threading.Lock()
         self._store = open_store(settings.store)
+        default.use_store(settings.store)
         self._pools = Pools(self._store, 1)
         self._trust = Trust(math.inf)  # the worker watches the lease, and kills this process when it expires
         self._trust.renewed(0.0)

@@ -18,9 +18,10 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable
+from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable, UsageError
 from rota.sched.broker import open_broker
 from rota.sched.broker.topology import CONTROL
+from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.member import monitor
 from rota.sched.member.heartbeat import join
@@ -69,6 +70,7 @@ def run_worker(settings: Settings, app: App, prepare: Callable[[], None] | None 
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
     another store. Later, the worker waits until both are usable again.
     """
+    default.use_store(settings.store)
     worker = Worker(settings, app, prepare)
     gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:
@@ -112,10 +114,16 @@ class Worker:
 
     def __init__(self, settings: Settings, app: App, prepare: Callable[[], None] | None = None) -> None:
         self._settings = settings
-        self._app = app
+        self._app = app.load()
         self._isolated = Isolated(settings, prepare)
         self._queues = served_queues(app, settings.queues)
         self._store = open_store(settings.store)
+        if any("on_dead" in row.options for row in self._handler_rows()) and not getattr(
+            self._store, "reacts_to_deaths", False
+        ):
+            raise UsageError(
+                f"app {app.name} has an on_dead, which this store would never call: leave it out, or use another store"
+            )
         self._begin_link = self._store.async_link("worker begin")
         self._end_link = self._store.async_link("worker finish")
         self._pools = Pools(self._store, settings.concurrency)

@@ -6,6 +6,7 @@ the job's partition. A run is named after its job and its tick: `JOB@SCHEDULED_F
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import time
@@ -57,6 +58,18 @@ def check_name(value: str, what: str) -> str:
     if not isinstance(value, str) or not NAME.fullmatch(value):
         raise UsageError(f"{what} {quoted(value)} is not a name: use 1 to 100 of the characters A-Z a-z 0-9 _ -")
     return value
+
+
+def name_of_path(path: str) -> str:
+    """Returns the name of a handler for a dotted path. A path that is too long or not ASCII ends in a hash.
+
+    >>> name_of_path("shop.jobs.send")
+    'shop-jobs-send'
+    """
+    name = path.replace(".", "-")
+    if NAME.fullmatch(name):
+        return name
+    return f"{re.sub('[^A-Za-z0-9_-]', '_', name)[-87:].lstrip('-')}-{hashlib.sha256(path.encode()).hexdigest()[:12]}"
 
 
 class IdRange(NamedTuple):

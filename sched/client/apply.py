@@ -33,6 +33,7 @@ def applying(store: Store, app: App, by: str, *, prune: bool, dry_run: bool) -> 
     if not isinstance(app, App):
         raise UsageError(f"app is {quoted(app)}: give a rota.App")
     check_flags(prune=prune, dry_run=dry_run)
+    app.load()
     tried: list[Applied] = []
 
     def steps() -> Steps[list[Applied]]:

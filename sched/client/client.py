@@ -19,7 +19,7 @@ from rota.sched.client.write_methods import WriteMethods
 from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
+from rota.sched.store.shared_links import SharedAsyncLink, SharedLink, ThreadedLink
 from rota.sched.store.transaction import run_awaited, run_now
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ class AsyncClient(Requests, Awaited):
 
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
         super().__init__(store, name, timeout)
-        self._link = SharedAsyncLink(store, "client", self._timeout)
+        self._link: SharedAsyncLink | ThreadedLink = SharedAsyncLink(store, "client", self._timeout)
 
     async def __aenter__(self) -> Self:
         return self

@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     from rota.sched.model.limits import Breaker as Breaker
     from rota.sched.model.limits import Each as Each
     from rota.sched.model.limits import Limit as Limit
+    from rota.sched.model.on_dead import DeadRun as DeadRun
     from rota.sched.model.policy import Retry as Retry
     from rota.sched.model.request import Submission as Submission
     from rota.sched.store.status import StatusView as StatusView
@@ -81,6 +82,7 @@ _HOMES = {
     "model.edits": "Cancelled Edited Held PauseResult Triggered",
     "model.job": "Call JobRef",
     "model.limits": "Breaker Each Limit",
+    "model.on_dead": "DeadRun",
     "model.policy": "Retry",
     "model.request": "Submission",
     "store.status": "StatusView",

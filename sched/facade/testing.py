@@ -34,6 +34,7 @@ from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import rfc3339, seconds, utc
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.storable import loads
+from rota.sched.client import default
 from rota.sched.client.client import Client
 from rota.sched.handlers.app import App
 from rota.sched.handlers.hooks import enter
@@ -113,7 +114,7 @@ def _next_room(store: SqlStore) -> Steps[datetime | None]:
 
 
 class Sandbox:
-    """Runs the jobs of an app in a test.
+    """Runs the jobs of an app in a test. Until it is closed, it gets the jobs of `call.submit()` and `App.client`, from all threads.
 
     Args:
         app: the app whose jobs to run.
@@ -125,7 +126,7 @@ class Sandbox:
         if not isinstance(app, App):
             raise UsageError(f"app is {quoted(app)}: give a rota.App")
         check_flags(limits=limits)
-        self.app, self._limits = app, limits
+        self.app, self._limits = app.load(), limits
         self.now = datetime.now(UTC) if start is None else utc(start, "start")
         """The time of the store. `advance` moves it."""
         self.runs: list[Ran] = []
@@ -138,6 +139,9 @@ class Sandbox:
         self._store.migrate()
         self.client = Client(self._store, "test")
         """A client for the sandbox's store, to submit, change, cancel and look at jobs."""
+        clients = default.Clients.of(self.client)
+        self.async_client = clients.awaited
+        """The asyncio version of `client`. It works in every event loop."""
         self._pools = Pools(self._store, 1)
         self._loop = asyncio.Runner()
         self._duties = SimulatedScheduler(self.client)
@@ -147,7 +151,12 @@ class Sandbox:
         self._faults: list[Fault] = []
         self._hooks = AsyncExitStack()
         self._in_hooks = copy_context()
-        self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
+        self._hooks.enter_context(default.standing_in(app, clients))
+        try:
+            self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
+        except BaseException:
+            self.close()
+            raise
         before = copy_context()
         self._set_by_hooks = {k: v for k, v in self._in_hooks.items() if k not in before or before[k] is not v}
 

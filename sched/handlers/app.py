@@ -19,26 +19,32 @@ from typing import (
     overload,
 )
 
-from rota.sched.base.arguments import quoted
+from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.handlers.callables import declared
+from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions
-from rota.sched.handlers.hooks import Hook
+from rota.sched.handlers.hooks import Hook, submit_hook
 from rota.sched.model.policy import Retry, positive
 from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.schedule import Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+    from typing import Self
 
+    from rota.sched.client.client import AsyncClient, Client
     from rota.sched.handlers.context import Context
     from rota.sched.model.job import Call, OnConflict
     from rota.sched.model.policy import Duration
 
+    SubmitHook = Callable[[Call], Mapping[str, Any] | None]
+
 P = ParamSpec("P")
 R = TypeVar("R")
 RunHook = TypeVar("RunHook", bound="Callable[[Context], Iterator[None] | AsyncIterator[None]]")
+SubmitHookT = TypeVar("SubmitHookT", bound="SubmitHook")
 WorkerHook = TypeVar("WorkerHook", bound="Callable[[], Iterator[None] | AsyncIterator[None]]")
 
 
@@ -102,10 +108,27 @@ class App:
 
     Args:
         name: the app's name, which is also the default queue of its handlers.
+        store: the URL of the store for `call.submit()` and `client`, or a function that returns it. Default: ROTA_STORE.
+        qualified: put the module into the default name of each handler, so that two modules can have functions of the same name.
+            `shop.mail.send` is then the handler `shop-mail-send`.
+        inherit_tenant: give a job that a run submits the tenant of that run, unless the submit has a `tenant` of its own or None.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(
+        self,
+        name: str,
+        *,
+        store: str | Callable[[], str] | None = None,
+        qualified: bool = False,
+        inherit_tenant: bool = False,
+    ) -> None:
+        check_flags(qualified=qualified, inherit_tenant=inherit_tenant)
         self.name = check_name(name, "app name")
+        self.store = store
+        self.qualified, self.inherit_tenant = qualified, inherit_tenant
+        self.dead_handler: Handler[..., Any] | None = None
+        self.submit_hooks: list[SubmitHook] = []
+        self._packages: list[tuple[str, tuple[str, ...] | None]] = []
         self.handlers: dict[str, Handler[..., Any]] = {}
         self.schedules: dict[str, NamedSchedule] = {}
         self.run_hooks: list[Hook] = []
@@ -113,6 +136,46 @@ class App:
 
     def __repr__(self) -> str:
         return f"<App {self.name}: {len(self.handlers)} handlers>"
+
+    @property
+    def client(self) -> Client:
+        """The default client. It connects on first use, and threads and forked processes can share it. You need not close it.
+
+        While a sandbox is open, this is its client. Raises UsageError if neither `store` nor ROTA_STORE is set.
+        """
+        from rota.sched.client import default  # noqa: PLC0415 - a module of handlers does not load the client
+
+        return default.clients_of(self).blocking
+
+    @property
+    def async_client(self) -> AsyncClient:
+        """The asyncio version of `client`. It works in every event loop."""
+        from rota.sched.client import default  # noqa: PLC0415 - as in `client`
+
+        return default.clients_of(self).awaited
+
+    def discover(self, *packages: str, modules: Iterable[str] | None = None) -> None:
+        """Names packages whose modules have handlers, hooks or schedules of this app.
+
+            app.discover("shop", modules=["jobs"])
+
+        Rota imports them when a worker, a command or a sandbox loads the app. So a program that only submits does not import them,
+        and they can import the app. Rota leaves out `__main__`, tests and migrations.
+
+        Args:
+            packages: the dotted names of the packages.
+            modules: import only modules and packages of these names, at any depth. Default: all.
+        """
+        if not packages or not all(isinstance(each, str) and each[:1].isidentifier() for each in packages):
+            raise UsageError(f'discover: the packages are {quoted(packages)}: give their names, as in discover("shop")')
+        chosen = None if modules is None else (modules,) if isinstance(modules, str) else tuple(modules)
+        self._packages += [(package, chosen) for package in packages]
+
+    def load(self) -> Self:
+        """Imports the modules that `discover` has named, and returns the app. An error in one of them is raised here."""
+        for package, modules in self._packages:  # a module may name more
+            import_package(package, modules)
+        return self
 
     @overload
     def handler(self, function: Callable[Concatenate[Context, P], R], /) -> Handler[P, R]: ...
@@ -130,13 +193,14 @@ class App:
 
         Args:
             function: the function, sync or async. It can be decorated, a partial, a bound method or a callable object.
-            name: the handler's name. Default: the name of the function, or of the object's class.
+            name: the handler's name. Default: the name of the function or of the object's class, with its module if the app is `qualified`.
             queue: the queue of its jobs. Default: the app's name.
             retry: the retry policy for failed attempts. Default: `Retry()`.
             timeout: the time limit of each attempt, in seconds, as a timedelta, or as text such as "5m". An async handler is
                 cancelled at its time limit. A sync handler has to check `ctx.cancelled` or `ctx.deadline`.
             isolate: "process" runs each attempt in a separate process, which is killed at the time limit even if it hangs.
             limit: how many runs may be active or start at a time. Handlers can share a `Limit`.
+            on_dead: a handler of this app that takes a `DeadRun`. It gets one job for each run that fails for good.
 
         Raises:
             UsageError: the app already has a handler of this name, or the function has parameters that cannot be passed by name or
@@ -144,13 +208,71 @@ class App:
         """
         if function is None:
             return partial(self.handler, **options)
+        if self.qualified and options.get("name") is None and callable(function):
+            options["name"] = qualified_name(function)
         handler: Handler[..., Any] = Handler(function, self.name, **options)
-        if handler.name in self.handlers:
-            raise UsageError(f"app {self.name} already has a handler {handler.name!r}: give this one another name=")
-        handler.hooks = self.run_hooks
+        if other := self.handlers.get(handler.name):
+            where, here = (getattr(each, "__module__", None) for each in (other, handler))
+            more = "" if where == here else f", or use App(qualified=True). The other one is in module {where}"
+            raise UsageError(
+                f"app {self.name} already has a handler {handler.name!r}: give this one another name={more}"
+            )
+        if handler.on_dead is not None:
+            self._check_on_dead(handler.on_dead)
+        handler.app, handler.hooks = self, self.run_hooks
         self.handlers[handler.name] = handler
         self._check_async_hooks()
         return handler
+
+    def on_dead(self, function: Callable[P, R]) -> Handler[..., R]:
+        """Registers the handler that gets one job for each dead run whose own handler has no `on_dead`, or is unknown.
+
+            @app.on_dead
+            def alert(dead: DeadRun) -> None:
+                log.error("%s is dead: %s", dead.run, dead.reason)
+
+        If this job dies, or a job that it submits, Rota stores no further one.
+
+        Args:
+            function: a function that takes a `DeadRun`, or such a handler of this app.
+
+        Raises:
+            UsageError: the function has other parameters, or the app already has such a handler.
+        """
+        if self.dead_handler is not None:
+            raise UsageError(
+                f"app {self.name} already has an on_dead, {self.dead_handler.name}: call this one from there"
+            )
+        handler: Handler[..., R] = function if isinstance(function, Handler) else self.handler(function)
+        self._check_on_dead(handler)
+        self.dead_handler = handler
+        return handler
+
+    def _check_on_dead(self, handler: object) -> None:
+        if not isinstance(handler, Handler) or handler.app is not self:
+            raise UsageError(
+                f"on_dead is {quoted(handler)}: give a handler of app {self.name}, with @app.handler above it"
+            )
+        handler.as_on_dead()
+
+    def on_submit(self, function: SubmitHookT) -> SubmitHookT:
+        """Registers a hook that carries context from the submitting code to the run, which finds it in `ctx.meta`.
+
+            @app.on_submit
+            def carry(call: Call) -> dict[str, str]:
+                return {"request_id": request_id.get()}
+
+        Rota calls it in the caller's thread or task, for each job of this app's handlers that runs once. If it raises an exception,
+        the submit raises that, and stores nothing.
+
+        Args:
+            function: a plain function that receives the call. It returns a dict of JSON values, or None.
+
+        Raises:
+            UsageError: the function is async or a generator, or does not take the call.
+        """
+        self.submit_hooks.append(submit_hook(function))
+        return function
 
     def around_run(self, function: RunHook) -> RunHook:
         """Registers a hook around each attempt of a run. The handler runs at the `yield`.

@@ -8,14 +8,14 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from datetime import datetime
     from typing import Unpack
 
     import psycopg
     import sqlalchemy as sa
     from rota.sched.model.job import Call, JobRef
-    from rota.sched.model.request import Options
+    from rota.sched.model.request import Options, Submittable
     from rota.sched.timing.schedule import When
     from sqlalchemy.ext.asyncio import AsyncConnection
 
@@ -69,6 +69,21 @@ class Context(Protocol):
     @property
     def attempt(self) -> int:
         """The number of this attempt, starting at 1. Attempts that ended because their worker died do not count."""
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """True if the retry policy allows no attempt after this one.
+
+        A run can also die earlier, for example from an exception that is not retried. `on_dead` hears of every death.
+        """
+
+    @property
+    def tenant(self) -> str | None:
+        """The tenant of the job. None if it has none."""
+
+    @property
+    def meta(self) -> Mapping[str, Any]:
+        """The context from the code that submitted the job: see `App.on_submit`. Jobs that this run submits inherit it."""
 
     @property
     def fence(self) -> int:
@@ -154,6 +169,15 @@ class Context(Protocol):
 
     async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
         """Submits a job from an async handler, as `submit` does."""
+
+    def submit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
+        """Submits many jobs from a sync handler. It takes the items of `Client.submit_many`, and otherwise works like `submit`.
+
+        Outside `ctx.transaction()`, each batch of 1000 is stored on its own, and a repeated attempt stores jobs without a key again.
+        """
+
+    async def asubmit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
+        """Submits many jobs from an async handler, as `submit_many` does."""
 
     def progress(self, fraction: float, note: str = "") -> None:
         """Reports the progress of the run, which `rota show` prints.

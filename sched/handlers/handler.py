@@ -38,12 +38,14 @@ from rota.sched.handlers.signature import (
 )
 from rota.sched.model.job import Call
 from rota.sched.model.limits import Limit
+from rota.sched.model.on_dead import DeadRun
 from rota.sched.model.policy import Retry, given, positive
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import timedelta
 
+    from rota.sched.handlers.app import App
     from rota.sched.handlers.context import Context
     from rota.sched.handlers.hooks import Hook
 
@@ -66,6 +68,7 @@ class Handler(Generic[P, R]):
         timeout: float | str | timedelta | None = None,
         isolate: Isolate | None = None,
         limit: Limit | None = None,
+        on_dead: Handler[..., Any] | None = None,
     ) -> None:
         _check_function(function)
         name = name_of(function) if name is None else name
@@ -83,6 +86,8 @@ class Handler(Generic[P, R]):
         self.timeout = positive(timeout, "timeout")
         self.isolate = isolate
         self.limit = limit
+        self.on_dead = on_dead
+        self.app: App | None = None
         self.hooks: list[Hook] = []
         """The hooks of the app around its runs."""
         self.is_async = inspect.iscoroutinefunction(called(function))
@@ -101,9 +106,24 @@ class Handler(Generic[P, R]):
 
     @property
     def options(self) -> dict[str, Any]:
-        """The handler's retry policy, timeout and limit, as workers announce them to the store."""
+        """The handler's retry policy, timeout, limit and `on_dead`, as workers announce them to the store."""
         limit = self.limit and given({"name": self.limit.name, **self.limit.rules(), "default": self.default_key})
-        return given({"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit})
+        reacting = given({"own": self.on_dead, "app": self.app and self.app.dead_handler})
+        on_dead = {whose: handler.as_on_dead() for whose, handler in reacting.items()} or None
+        return given({"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit, "on_dead": on_dead})
+
+    def as_on_dead(self) -> dict[str, str]:
+        """Says how a store makes a job of this handler from a death. Raises UsageError if it does not take a `DeadRun`."""
+        first = next(iter(self._signature.parameters), "")
+        example: dict[str, Any] = {"job_id": "", "handler": "", "queue": "", "tenant": None, "args": {}, "reason": ""}
+        example |= dict.fromkeys(("scheduled_for", "died_at"), "2000-01-01T00:00:00Z")
+        with suppress(NoRetry, UnknownArgument):
+            if set(self.schema["required"]) <= {first} and isinstance(self._load({first: example})[first], DeadRun):
+                return {"handler": self.name, "queue": self.queue, "parameter": first}
+        raise UsageError(
+            f"handler {self.name} cannot be an on_dead: give it one parameter for the run, "
+            f"as in `def {name_of(self.function)}(dead: rota.DeadRun)`"
+        )
 
     @property
     def default_key(self) -> str | None:
@@ -133,14 +153,14 @@ class Handler(Generic[P, R]):
         or would not reach it unchanged.
         """
         if not args and self._conversion is None and self._surely_valid(kwargs):
-            return Call(self.name, kwargs, self.queue).typed(self.returns)
+            return Call(self.name, kwargs, self.queue).of(self.app, self.returns)
         given = bind(self._signature, self.name, args, kwargs)
         values = given if self._conversion is None else self._conversion.dump(given)
         check_plain(self.function, self._signature, self.name, values)
         check_args(self._accepted, values, self.name, exact=False)  # the next steps compare the numbers
         if self._conversion is not None:
             self._conversion.check(given, values)
-        return Call(self.name, self._plain.dump(values), self.queue).typed(self.returns)
+        return Call(self.name, self._plain.dump(values), self.queue).of(self.app, self.returns)
 
     def invoke(self, ctx: Context, args: dict[str, Any]) -> Any:
         """Calls the function with the arguments of a job, and with the context if its first parameter is one.
@@ -183,6 +203,7 @@ class HandlerOptions(TypedDict, total=False):
     timeout: float | str | timedelta | None
     isolate: Isolate | None
     limit: Limit | None
+    on_dead: Handler[..., Any] | None
 
 
 def _check_limit(limit: object, handler: str, signature: inspect.Signature) -> None:

@@ -1,4 +1,4 @@
-"""Hooks: generator functions that run around each run of an app, or around its worker."""
+"""Hooks: generator functions that run around each run of an app or around its worker, and functions that run at each submit."""
 
 from __future__ import annotations
 
@@ -29,16 +29,31 @@ class Hook:
         if not (self.is_async or inspect.isgeneratorfunction(called(function))):
             raise UsageError(f"{where}: {quoted(function)} is not a generator function: give it one `yield`")
         self.name = name_of(function)
-        try:
-            inspect.signature(function).bind(*takes)
-        except TypeError as error:
-            given = ", ".join(takes) or "no arguments"
-            raise UsageError(f"{where}: hook {self.name} receives {given}: {error}") from None
+        _check_takes(function, where, *takes)
         self._open: Callable[..., Any] = (asynccontextmanager if self.is_async else contextmanager)(function)
 
     def __call__(self, *args: Any) -> Entered:
         """Returns a context manager for one use."""
         return Entered(self._open(*args))
+
+
+def submit_hook(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Returns a function if it can be a hook at submit. Otherwise raises UsageError."""
+    lazy = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+    if not callable(function) or any(kind(called(function)) for kind in lazy):
+        raise UsageError(
+            f"on_submit: {quoted(function)} is not a plain function: write it with `def`, and return a dict"
+        )
+    _check_takes(function, "on_submit", "call")
+    return function
+
+
+def _check_takes(function: Callable[..., Any], where: str, *takes: str) -> None:
+    try:
+        inspect.signature(function).bind(*takes)
+    except TypeError as error:
+        given = ", ".join(takes) or "no arguments"
+        raise UsageError(f"{where}: hook {name_of(function)} receives {given}: {error}") from None
 
 
 class Entered:

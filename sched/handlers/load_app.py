@@ -30,7 +30,12 @@ def load_app(reference: str) -> App:
     module = _import(module_name, reference)
     app = getattr(module, attribute, None)
     if isinstance(app, App):
-        return app
+        try:
+            return app.load()
+        except UsageError:
+            raise
+        except Exception as error:
+            raise _failed(reference, "importing the modules of its `discover`", error) from error
     found = f"has a {type(app).__name__} there" if hasattr(module, attribute) else "has no such attribute"
     apps = [name for name, value in vars(module).items() if isinstance(value, App)]
     remedy = f"did you mean {module_name}:{apps[0]}?" if apps else f"put {attribute} = App({module_name!r}) there"
@@ -46,7 +51,10 @@ def _import(name: str, reference: str) -> ModuleType:
         if isinstance(error, ModuleNotFoundError) and error.name and f"{name}.".startswith(f"{error.name}."):
             remedy = "check the name, the current directory and PYTHONPATH"
             raise UsageError(f"app {quoted(reference)}: there is no module {error.name!r}: {remedy}") from None
-        last = traceback.extract_tb(error.__traceback__)[-1]
-        where = f"{last.filename}, line {last.lineno}"
-        why = f"{type(error).__name__}: {error} ({where})"
-        raise UsageError(f"app {quoted(reference)}: importing module {name} failed with {why}") from error
+        raise _failed(reference, f"importing module {name}", error) from error
+
+
+def _failed(reference: str, what: str, error: Exception) -> UsageError:
+    last = traceback.extract_tb(error.__traceback__)[-1]
+    why = f"{type(error).__name__}: {error} ({last.filename}, line {last.lineno})"
+    return UsageError(f"app {quoted(reference)}: {what} failed with {why}")

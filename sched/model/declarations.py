@@ -34,7 +34,7 @@ _STRICTER: dict[str, Callable[[list[float]], float]] = {
 
 
 class Declaration(NamedTuple):
-    """The limit of a handler in one version of its app.
+    """The limit and the `on_dead` of a handler in one version of its app.
 
     limit: its name and rules, or None if the handler has no limit.
     since: when it was first declared.
@@ -44,18 +44,24 @@ class Declaration(NamedTuple):
     limit: Rules | None
     since: str
     members: list[int] | None
+    on_dead: Rules | None = None
 
 
 def declarations(row: Announced) -> list[Declaration]:
     """The declarations in the row of a handler. A worker of version 0.2.0 replaces them all by its own options."""
     if DECLARED in row.options:
-        return [Declaration(each["limit"], each["since"], each["members"]) for each in row.options[DECLARED]]
-    return [Declaration(row.options.get("limit"), rfc3339(row.seen_at), None)]
+        return [
+            Declaration(each["limit"], each["since"], each["members"], each.get("on_dead"))
+            for each in row.options[DECLARED]
+        ]
+    return [Declaration(row.options.get("limit"), rfc3339(row.seen_at), None, row.options.get("on_dead"))]
 
 
-def with_declarations(options: Mapping[str, Any], found: Iterable[Declaration]) -> dict[str, Any]:
-    """The options for the row of a handler."""
-    return {**options, DECLARED: [each._asdict() for each in found]}
+def with_declarations(options: Mapping[str, Any], found: Sequence[Declaration]) -> dict[str, Any]:
+    """The options for the row of a handler. An `on_dead` counts while any version declares it, and the newest one wins."""
+    on_dead = {whose: to for each in sorted(found, key=_age) for whose, to in (each.on_dead or {}).items()}
+    others = {name: value for name, value in options.items() if name != "on_dead"}
+    return {**others, **given({"on_dead": on_dead or None}), DECLARED: [each._asdict() for each in found]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,13 +102,14 @@ def declare(handler: HandlerRow, row: Announced | None, members: list[int] | Non
 
     Announcements without a member replace each other. With an empty list, the worker has not joined yet.
     """
-    new, others = Declaration(handler.options.get("limit"), rfc3339(fleet.now), members), []
+    new = Declaration(handler.options.get("limit"), rfc3339(fleet.now), members, handler.options.get("on_dead"))
+    others = []
     for each in fleet.live(declarations(row) if row else ()):
         if each.members is None:
             others += [] if members is None else [each]
             continue
         rest = [one for one in each.members if one in fleet.workers and one not in (members or ())]
-        if members is not None and each.limit == new.limit:
+        if members is not None and (each.limit, each.on_dead) == (new.limit, new.on_dead):
             new = each._replace(members=sorted([*rest, *members]))
         elif rest:
             others.append(each._replace(members=rest))

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Literal, NamedTuple, Protocol, Self
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self
 
 from rota.sched.base.errors import Conflict
 from rota.sched.model.policy import NO_POLICY, Policy
-from rota.sched.timing.schedule import Schedule, When
+from rota.sched.timing.schedule import Once, Schedule, When
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+    from typing import Unpack
+
+    from rota.sched.model.request import Options
 
 KEY_SECONDS = 7 * 86_400
 """The lifetime of an idempotency key, in seconds."""
@@ -59,13 +65,59 @@ class _Typed:
         return getattr(self, "_returns", None)
 
 
+class Origin(Protocol):
+    """What a submit needs from the `App` of a call."""
+
+    name: str
+    store: str | Callable[[], str] | None
+
+    @property
+    def submit_hooks(self) -> Sequence[Callable[[Call], Mapping[str, Any] | None]]: ...
+
+
+class _OfApp(_Typed):
+    """Remembers the app of a call, in the same way."""
+
+    __slots__ = ("_app",)
+
+    def of(self, app: Origin | None, returns: ResultType | None) -> Self:
+        object.__setattr__(self, "_app", app)
+        object.__setattr__(self, "_returns", returns)
+        return self
+
+    @property
+    def app(self) -> Origin | None:
+        return getattr(self, "_app", None)
+
+
 @dataclass(frozen=True, slots=True)
-class Call(_Typed):
+class Call(_OfApp):
     """A handler and its arguments, ready to be submitted. If `queue` is None, the job goes to the handler's own queue."""
 
     handler: str
     args: dict[str, Any]
     queue: str | None = None
+
+    def submit(
+        self, when: When | None = None, *, connection: object | None = None, **options: Unpack[Options]
+    ) -> JobRef:
+        """Submits the job without a client. It takes the same arguments as `Client.submit`, and raises the same errors.
+
+            send_invoice.call(7).submit(after("5m"), key="invoice-7")
+
+        Inside a handler this is `ctx.submit`. While a sandbox is open, the job goes there. Otherwise it goes to `App.client`.
+        """
+        from rota.sched.client import default  # noqa: PLC0415 - a module of handlers does not load the client
+
+        return default.submit(self, Once() if when is None else when, connection, options)
+
+    async def asubmit(
+        self, when: When | None = None, *, connection: object | None = None, **options: Unpack[Options]
+    ) -> JobRef:
+        """Submits the job from async code, as `submit` does. It works in every event loop."""
+        from rota.sched.client import default  # noqa: PLC0415 - as in `submit`
+
+        return await default.asubmit(self, Once() if when is None else when, connection, options)
 
 
 INHERITED = {

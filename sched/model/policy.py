@@ -21,6 +21,7 @@ NUMBERS = ("attempts", "base", "cap", "retry_for")
 """The fields of a Retry that can be written as JSON."""
 OWN = ("retry", "timeout", "expires", "expect")
 """The fields of a Policy that are options of a submit."""
+_NOTES = ("app", "after", "meta", "dead")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +93,8 @@ class Policy:
     trace: the `traceparent` of the submitting code (`rota.sched.base.tracing`).
     app: the app whose code declares the schedule (`rota.sched.client.apply`).
     after: the job that had this one's key and was running. No run begins before it has ended (`rota.sched.store.common.on_conflict`).
+    meta: context from the submitting code, such as a request id (`rota.sched.model.parent`).
+    dead: the run whose death has caused this job, directly or through other jobs. Its own death causes none (`rota.sched.model.on_dead`).
     """
 
     retry: Mapping[str, Any] | None = None
@@ -101,6 +104,8 @@ class Policy:
     trace: str | None = None
     app: str | None = None
     after: str | None = None
+    meta: Mapping[str, Any] | None = None
+    dead: str | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY
@@ -115,10 +120,10 @@ class Policy:
         value = {} if value is None else value
         if not isinstance(value, dict):
             raise UsageError(f"a job's policy is {quoted(value)}: give an object with {', '.join(OWN)}")
-        own = {name: each for name, each in value.items() if name not in {"trace", "app", "after"}}
+        own = {name: each for name, each in value.items() if name != "trace" and name not in _NOTES}
         if unknown := set(own) - set(OWN):
             raise UsageError(f"a job's policy has no field {min(unknown)!r}: use {', '.join(OWN)}")
-        return replace(policy(**own), trace=checked(value.get("trace")), app=value.get("app"), after=value.get("after"))
+        return replace(policy(**own), trace=checked(value.get("trace")), **{name: value.get(name) for name in _NOTES})
 
     def retrying(self, handlers: Retry) -> Retry:
         """Returns the retry policy that applies: the job's numbers, and the rest from the handler's policy."""

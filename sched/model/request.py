@@ -22,7 +22,8 @@ from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
 from rota.sched.model.job import Call, NewJob, OnConflict
-from rota.sched.model.policy import NO_POLICY, policy
+from rota.sched.model.parent import PARENT, carried
+from rota.sched.model.policy import NO_POLICY, given, policy
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
@@ -56,6 +57,7 @@ class Options(TypedDict, total=False):
     expires: Duration | None
     expect: Duration | None
     on_conflict: OnConflict | None
+    meta: Mapping[str, Any] | None
 
 
 class Parts(TypedDict, total=False):
@@ -88,6 +90,7 @@ class KeywordOptions(TypedDict, total=False):
 
     expect: Duration | None
     on_conflict: OnConflict | None
+    meta: Mapping[str, Any] | None
 
 
 _NOT_GIVEN: Any = object()
@@ -118,7 +121,7 @@ class Submission:
     Args:
         call: the handler and its arguments, from `handler.call(...)`.
         when: the time or schedule. Default: now.
-        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict: as for `Client.submit`.
+        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta: as for `Client.submit`.
     """
 
     call: Call
@@ -132,6 +135,7 @@ class Submission:
     expires: _Option[Duration] = _Option()
     expect: _Option[Duration] = _Option()
     on_conflict: _Option[OnConflict] = _Option()
+    meta: _Option[Mapping[str, Any]] = _Option()
 
     __hash__ = object.__hash__  # two equal submissions are two jobs, so a set has to keep both
 
@@ -152,8 +156,8 @@ class Submission:
         self.call = call
         self.when = when
         values = zip(Options.__annotations__, (key, name, queue, tenant, retry, timeout, expires), strict=False)
-        given: Any = {option: value for option, value in values if value is not _NOT_GIVEN} | options
-        self.options: Options = given
+        chosen: Any = {option: value for option, value in values if value is not _NOT_GIVEN} | options
+        self.options: Options = chosen
 
 
 Submittable = Call | tuple[Call, "When"] | Submission
@@ -174,13 +178,15 @@ def new_job(
     submitter: as in `NewJob`.
     app: the app whose code declares this schedule.
     """
-    if type(call) is Call and type(when) is Once and not options and scope == "" and app is None and _named(call):
+    plain = type(call) is Call and type(when) is Once and not options and scope == "" and app is None
+    if plain and _named(call) and not _carries(call):
         own = replace(NO_POLICY, trace=trace) if (trace := current()) else NO_POLICY
         return _plain_job(call, when, own, submitter)
     _check_known(options)
     _check_kinds(call, when)
     check_name(call.handler, "handler")
-    key, name, tenant, queue = options.get("key"), options.get("name"), options.get("tenant"), options.get("queue")
+    key, name, queue, parent = options.get("key"), options.get("name"), options.get("queue"), PARENT.get()
+    tenant = options.get("tenant", parent.tenant if parent and app is None else None)
     queue = call.queue if queue is None else queue
     if queue is None:
         raise UsageError(f"the call of {call.handler!r} has no queue: give one, or use handler.call(...)")
@@ -196,10 +202,25 @@ def new_job(
         own = replace(own, app=app)
     check_expect(own, when)
     request = request_hash(call.handler, args, queue, tenant, when, own) if key or name else ""
-    if isinstance(when, Once) and (trace := current()):  # the runs of a schedule begin traces of their own
-        own = replace(own, trace=trace)
+    own = _with_context(own, call, when, options.get("meta"))
     identity = (request, tenant, name, key, scope)
     return NewJob(new_job_id(), queue, call.handler, args, when, *identity, own, submitter, on_conflict, call.returns)
+
+
+def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
+    """Adds what the submitting code hands on. It is no part of the request, and the runs of a schedule begin without it."""
+    if not isinstance(when, Once):
+        if meta is not None:
+            raise UsageError(f"meta {quoted(meta)} is for jobs that run once: give a schedule such values as arguments")
+        return own
+    parent = PARENT.get()
+    context = given({"trace": current(), "meta": carried(call, meta), "dead": parent and parent.dead})
+    return replace(own, **context) if context else own
+
+
+def _carries(call: Call) -> bool:
+    """Whether a job without options may get something from a hook or a parent."""
+    return PARENT.get() is not None or ((app := call.app) is not None and bool(app.submit_hooks))
 
 
 def _named(call: Call) -> bool:
@@ -246,7 +267,8 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
         else:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, now)
         # Most jobs differ from the one before only in their arguments. They need no other check.
-        same = (call.handler, call.queue, id(when), current()) if isinstance(call, Call) and not options else None
+        plain = isinstance(call, Call) and not options and not _carries(call)
+        same = (call.handler, call.queue, id(when), current()) if plain else None
         try:
             if same is not None and same == last:
                 jobs.append(_plain_job(call, when, jobs[-1].policy))

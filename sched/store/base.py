@@ -12,7 +12,7 @@ from rota.sched.store.common.changes import Changing, carry_out
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import add_waits, change_limits
 from rota.sched.store.common.pauses import Pausing, change_circuit, resume_keys
-from rota.sched.store.optional import Declarations, Events, HeldChanges, Notifications, SqlConnections
+from rota.sched.store.optional import Declarations, Events, HeldChanges, Notifications, OnDead, SqlConnections
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
 
@@ -31,7 +31,7 @@ class Statements(Changing, Pausing, Protocol):
     """The statements that a store provides for `BaseStore`."""
 
 
-class BaseStore(Notifications, HeldChanges, Declarations, Events, SqlConnections):
+class BaseStore(Notifications, HeldChanges, Declarations, OnDead, Events, SqlConnections):
     """The base class of stores. It has none of the optional capabilities."""
 
     @transaction()

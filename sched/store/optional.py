@@ -88,6 +88,13 @@ class Declarations(Protocol):
         return False
 
 
+class OnDead(Protocol):
+    """Jobs that report deaths (`sched/model/on_dead.py`). Without them, a worker whose app has an `on_dead` does not start."""
+
+    reacts_to_deaths: bool = False
+    """Whether the store adds the job of `job_for` in the transaction of each death."""
+
+
 class Events(Protocol):
     """Events for other services. Each is stored in the transaction of the change that it reports, and waits to be published."""
 

@@ -5,9 +5,11 @@ Each process gets its own link. A child keeps a reference to the link of its par
 
 from __future__ import annotations
 
+import asyncio
 import os
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import TYPE_CHECKING, Generic, TypeVar
 
@@ -39,18 +41,16 @@ class SharedLink:
     """A link for many threads. Their transactions run one after the other, and the wait counts towards `seconds`."""
 
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
-        self._seconds = seconds
+        self.seconds = seconds
         self._own = _PerProcess(lambda: (store.link(purpose, seconds), threading.Lock()))
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         link, lock = self._own.get()
         if not lock.acquire(blocking=False):
-            txn = replace(txn, deadline=time.monotonic() + self._seconds)
-            if not lock.acquire(timeout=self._seconds):
-                error = Unreachable("the store does not answer, and requests of other threads are still waiting")
-                error.late = True
-                raise error
+            txn = replace(txn, deadline=txn.deadline or time.monotonic() + self.seconds)
+            if not lock.acquire(timeout=self.seconds):
+                raise _still_waiting()
         try:
             return link.run(txn)
         finally:
@@ -61,6 +61,34 @@ class SharedLink:
         link, lock = self._own.get()
         with lock:
             link.close()
+
+
+def _still_waiting() -> Unreachable:
+    error = Unreachable("the store does not answer, and requests of other threads are still waiting")
+    error.late = True
+    return error
+
+
+class ThreadedLink:
+    """Lets the tasks of any number of event loops use a `SharedLink`, through a thread. It keeps nothing of a loop that has ended."""
+
+    def __init__(self, link: SharedLink) -> None:
+        self._link = link
+        self._thread = _PerProcess(lambda: ThreadPoolExecutor(1, "rota-client"))
+
+    async def run(self, txn: Transaction[T]) -> T:
+        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
+        deadline = time.monotonic() + self._link.seconds
+        return await asyncio.wrap_future(self._thread.get().submit(self._in_time, txn, deadline))
+
+    def _in_time(self, txn: Transaction[T], deadline: float) -> T:
+        if time.monotonic() >= deadline:
+            raise _still_waiting()
+        return self._link.run(replace(txn, deadline=deadline))
+
+    async def close(self) -> None:
+        """Closes the connection of this process. The next `run` opens it again."""
+        await asyncio.wrap_future(self._thread.get().submit(self._link.close))
 
 
 class SharedAsyncLink:

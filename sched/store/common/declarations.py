@@ -97,7 +97,7 @@ def _changes(
 ) -> Steps[tuple[list[Announced], dict[str, StoredLimit]]]:
     """The rows of handlers and the limits that have to change, as they will be."""
     rows = yield from store.announced(None)
-    if not (names := {*former, *_names(rows)}):
+    if not (names := {*former, *_names(rows)}) and not any("on_dead" in row.options for row in rows):
         return [], {}
     fleet = yield from _fleet(store, rows)
     fleet = replace(fleet, joining=timedelta(0)) if left else fleet

@@ -113,19 +113,21 @@ class Base(BaseStore, Shared):
         rows = yield from _by_keys(_LOCK_KEYS, keys)
         return {run.key: run for row in rows if (run := Run(*row))}
 
-    @staticmethod
-    def write(runs: Iterable[Run]) -> Steps[None]:
-        """Replaces the rows of changed runs, and adds an event for each that has died.
-
-        Drivers insert many rows at once, but update them one by one.
-        """
+    def write(self, runs: Iterable[Run]) -> Steps[None]:
+        """Replaces the rows of changed runs. Adds an event for each that has died, and the job for its `on_dead`."""
         runs = list(runs)
-        if runs:
-            yield from Base.forget([run.key for run in runs])
-            yield Query(_INSERT, [run._asdict() for run in runs])
+        yield from self.replace_rows(runs)
         if dead := [run for run in runs if run.state == "dead"]:
             numbers = yield from Base.numbers(len(dead))
             yield Query(_ADD_EVENTS, [_death(run, number) for run, number in zip(dead, numbers, strict=True)])
+            yield from self.react(dead)
+
+    @staticmethod
+    def replace_rows(runs: Sequence[Run]) -> Steps[None]:
+        """Deletes and inserts rows, because drivers insert many rows at once, but update them one by one."""
+        if runs:
+            yield from Base.forget([run.key for run in runs])
+            yield Query(_INSERT, [run._asdict() for run in runs])
 
     @staticmethod
     def forget(keys: Sequence[tuple[str, str]]) -> Steps[None]:

@@ -15,11 +15,13 @@ from rota.sched.model.dead import cause_of, mentions
 from rota.sched.model.filters import RUN_FILTERS, escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
+from rota.sched.model.on_dead import job_for
 from rota.sched.model.run import Run, shifted
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.submit import job_row
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -37,6 +39,13 @@ class DeadRuns(Base):
     """The runs that failed for good."""
 
     dead_filters = frozenset(RUN_FILTERS)
+    reacts_to_deaths = True
+
+    def react(self, dead: Sequence[Run]) -> Steps[None]:
+        """Stores the jobs for the `on_dead` of runs that have just died."""
+        rows = yield from self.announced(None)
+        if jobs := [job_row(job, str(run.ended_at)) for run in dead if (job := job_for(run, rows))]:
+            yield Query(sa.insert(t.job), jobs)
 
     @transaction()
     def redrive(self, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:

@@ -79,5 +79,5 @@ def unless_paused(admitted: Sequence[Run]) -> Steps[list[Run]]:
     if stopped:
         locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"ids": sorted(since)})))
         sure = [run for run in stopped.values() if run.job_id in locked]
-        yield from Base.write(run.held(with_queue(json.loads(str(run.limits)), NO_QUEUE)) for run in sure)
+        yield from Base.replace_rows([run.held(with_queue(json.loads(str(run.limits)), NO_QUEUE)) for run in sure])
     return [run for run in admitted if run.key not in stopped]

@@ -82,6 +82,9 @@ class Shared(Finding, Limiting, Declaring):
     @abstractmethod
     def chosen(self, columns: Any, at: Any, which: Selection) -> Steps[list[Any]]: ...
 
+    @abstractmethod
+    def react(self, dead: Sequence[Run]) -> Steps[None]: ...
+
     # handlers.py
 
     @abstractmethod

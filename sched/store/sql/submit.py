@@ -76,7 +76,7 @@ class Submits(Base):
             taken = keys.get(key or "") or named.get(job.name or "")
             if taken is None and job.id not in ids:
                 answers[n] = JobRef(job.id, duplicate=False)
-                new.append(_row(job, now))
+                new.append(job_row(job, now))
                 ids.add(job.id)
                 if key is not None:
                     keys[key] = (job.id, job.request, None)
@@ -192,7 +192,7 @@ def _stored(jobs: Sequence[NewJob], *, repeated: bool) -> Steps[set[str]]:
     return {job_id for (job_id,) in [*stored, *claimed]}
 
 
-def _row(job: NewJob, now: str) -> dict[str, Any]:
+def job_row(job: NewJob, now: str) -> dict[str, Any]:
     """The row of a new job."""
     row = {
         **dict.fromkeys(column.name for column in t.job.c),

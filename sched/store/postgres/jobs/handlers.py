@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
+from rota.sched.base.errors import NotMigrated
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
 from rota.sched.store.common.declarations import announce_handlers, still_declared
 from rota.sched.store.postgres.jobs.shared import Shared
@@ -33,6 +34,8 @@ select queue, app, clock_timestamp() from unnest(%s::text[]) q(queue), unnest(%s
 on conflict (queue, app) do update set seen_at = excluded.seen_at
 """
 
+CAN_REACT = "select 1 from pg_trigger where tgrelid = 'rota.dead'::regclass and tgname = 'on_dead'"
+
 
 def _recent(row: str) -> str:
     return f"(%(age)s::interval is null or {row}.seen_at > clock_timestamp() - %(age)s::interval)"
@@ -48,6 +51,8 @@ order by h.seen_at desc, h.app
 
 class Handlers(Shared):
     """Announced handlers and queues."""
+
+    reacts_to_deaths = True
 
     @transaction()
     def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
@@ -67,6 +72,8 @@ class Handlers(Shared):
     def _announce(
         self, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
     ) -> Steps[list[Clash]]:
+        if any("on_dead" in h.options for h in handlers) and not (yield Query(CAN_REACT)):
+            raise NotMigrated("the store's schema is too old for `on_dead`: run `rota migrate`")
         yield from announce_handlers(self, handlers, members, lambda rows: self._write_handlers(rows, queues))
         names = {h.name for h in handlers}
         return [clash for clash in (yield from current_clashes()) if clash.handler in names]

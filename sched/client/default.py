@@ -1,0 +1,132 @@
+"""Submits from anywhere: decides where `call.submit()` goes, and keeps the default clients.
+
+The first of these takes the job: the run that is calling, a sandbox that is open, the store that the call's app names, the framework,
+and the store of this process.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.client.client import AsyncClient, Client
+from rota.sched.handlers.context import current_run
+from rota.sched.store import open_store
+from rota.sched.store.shared_links import ThreadedLink
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+
+    from rota.sched.handlers.context import Context
+    from rota.sched.model.job import Call, JobRef, Origin
+    from rota.sched.timing.schedule import When
+
+
+class Clients(NamedTuple):
+    """Two clients with one connection. Every thread, forked process and event loop can use them."""
+
+    blocking: Client
+    awaited: AsyncClient
+
+    @classmethod
+    def of(cls, client: Client) -> Clients:
+        awaited = AsyncClient(client.store, client.name)
+        awaited._link = ThreadedLink(client._link)  # noqa: SLF001 - the two are one client
+        return cls(client, awaited)
+
+
+class _Framework(NamedTuple):
+    submit: Callable[..., JobRef]
+    asubmit: Callable[..., Awaitable[JobRef]]
+
+
+@dataclass
+class _Process:
+    """What this process knows about the way of its jobs."""
+
+    store: str | None = None
+    framework: _Framework | None = None
+    sandboxes: list[tuple[Origin, Clients]] = field(default_factory=list)
+    opened: dict[str, Clients] = field(default_factory=dict)
+
+
+_process = _Process()
+
+
+def use_store(url: str) -> None:
+    """Puts a store in the place of ROTA_STORE. A worker names its own, which it may have got from `--store`."""
+    _process.store = url
+
+
+def use_framework(submit: Callable[..., JobRef], asubmit: Callable[..., Awaitable[JobRef]]) -> None:
+    """Lets a framework submit in its own transactions. Both functions take a call, a time and the options."""
+    _process.framework = _Framework(submit, asubmit)
+
+
+@contextmanager
+def standing_in(app: Origin, clients: Clients) -> Iterator[None]:
+    """Sends the jobs of all apps and threads to a sandbox. If several are open, each gets those of its own app."""
+    _process.sandboxes.append((app, clients))
+    try:
+        yield
+    finally:
+        _process.sandboxes.remove((app, clients))
+
+
+def clients_of(app: Origin | None) -> Clients:
+    """The default clients of an app. They connect with their first request. Raises UsageError if no store is set."""
+    if sandboxes := _process.sandboxes[::-1]:
+        return next((clients for own, clients in sandboxes if own is app), sandboxes[0][1])
+    url = _own_store(app) or _process.store or os.environ.get("ROTA_STORE", "").strip()
+    if not url:
+        raise UsageError(
+            "no store is set for this submit: set ROTA_STORE, or App(..., store=URL). For `rota dev` in this folder, the URL is "
+            "sqlite:///.rota/dev.db. In a test, use the fixture rota_sandbox"
+        )
+    # Two threads may both make clients. Only one pair is kept, and the other has not connected.
+    return _process.opened.get(url) or _process.opened.setdefault(url, Clients.of(Client(open_store(url))))
+
+
+def submit(call: Call, when: When, connection: object | None, options: Any) -> JobRef:
+    if way := _way(call, connection):
+        return way.submit(call, when, **options)
+    return clients_of(call.app).blocking.submit(call, when, connection=connection, **options)
+
+
+async def asubmit(call: Call, when: When, connection: object | None, options: Any) -> JobRef:
+    if way := _way(call, connection):
+        return await way.asubmit(call, when, **options)
+    return await clients_of(call.app).awaited.submit(call, when, connection=connection, **options)
+
+
+def _way(call: Call, connection: object | None) -> Context | _Framework | None:
+    """What takes the job in place of the default client."""
+    if connection is not None:
+        return None
+    own, run = None if _process.sandboxes else _own_store(call.app), current_run()
+    if run is not None and own in {None, _process.store, _own_store(getattr(run, "app", None))}:
+        return run
+    return None if own or _process.sandboxes else _process.framework
+
+
+def _own_store(app: Origin | None) -> str | None:
+    if app is None or app.store is None:
+        return None
+    url = app.store() if callable(app.store) else app.store
+    if not isinstance(url, str) or not url.strip():
+        raise UsageError(
+            f"the store of app {app.name} is {url!r}: give a URL as text, or leave it out to use ROTA_STORE"
+        )
+    return url
+
+
+@atexit.register
+def close() -> None:
+    """Closes the connections of the default clients."""
+    while _process.opened:
+        with suppress(RotaError):
+            _process.opened.popitem()[1].blocking.close()

@@ -1,0 +1,96 @@
+"""The job that reports a death to the user's code: which handler gets it, and its arguments. Pure.
+
+A store adds the job in the transaction of the death. The function `rota.react_to_death` of the Postgres store repeats these rules in
+SQL, and `conformance/on_dead.py` compares the stores.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.ids import new_job_id
+from rota.sched.base.tracing import checked
+from rota.sched.model.job import NewJob
+from rota.sched.model.policy import Policy, given
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rota.sched.model.names import Announced
+    from rota.sched.model.run import Run
+
+TOGETHER = timedelta(seconds=10)
+"""The handlers of one announcement are stored within this time."""
+
+
+@dataclass(frozen=True)
+class DeadRun:
+    """A run that has failed for good, as a handler for `on_dead` receives it.
+
+    job_id, scheduled_for: they identify the run. `run` has both as text, for `Client.redrive` and `rota show`.
+    args: its arguments, as JSON values.
+    reason: why it is dead.
+    attempts: the attempts that it has spent.
+    redrives: how often it was redriven before this death.
+    error_type, error_message, traceback: its last error. None if it has none, as when no worker had its handler.
+    """
+
+    job_id: str
+    scheduled_for: datetime
+    handler: str
+    queue: str
+    tenant: str | None
+    args: dict[str, Any]
+    reason: str
+    died_at: datetime
+    attempts: int = 0
+    redrives: int = 0
+    error_type: str | None = None
+    error_message: str | None = None
+    traceback: str | None = None
+
+    @property
+    def run(self) -> str:
+        return f"{self.job_id}@{rfc3339(self.scheduled_for)}"
+
+
+def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str, str] | None:
+    """Returns the `handler`, `queue` and `parameter` for the death of a run. None if its app has no `on_dead` for it.
+
+    The run's app is the one that has announced its handler, or else the one that serves its queue. The `on_dead` of the handler
+    comes before that of the app, which stands in the rows of the app's latest announcement.
+    """
+    related = [row for row in rows if row.name == handler or queue in row.queues]
+    if not related:
+        return None
+    first = max(related, key=lambda row: (row.name == handler, queue in row.queues, row.seen_at))
+    own = first.options.get("on_dead", {}).get("own") if first.name == handler else None
+    of_app = sorted((row for row in rows if row.app == first.app), key=lambda row: row.seen_at, reverse=True)
+    latest = (row.options.get("on_dead", {}).get("app") for row in of_app if row.seen_at > of_app[0].seen_at - TOGETHER)
+    return own or next(filter(None, latest), None)
+
+
+def job_for(run: Run, rows: Sequence[Announced]) -> NewJob | None:
+    """Returns the job that reports the death of a run. None if there is no handler for it, or the run itself stems from a death."""
+    policy = json.loads(run.policy or "{}")
+    if "dead" in policy or (to := reaction(run.handler, run.queue, rows)) is None:
+        return None
+    error = json.loads(run.errors or "[]")[-1:] or [{}]
+    fields = {
+        **{name: getattr(run, name) for name in ("job_id", "scheduled_for", "handler", "queue", "tenant", "reason")},
+        "died_at": run.ended_at,
+        "attempts": run.attempt,
+        "redrives": len(json.loads(run.lineage or "[]")),
+        "error_type": error[0].get("type"),
+        "error_message": error[0].get("message"),
+        "traceback": error[0].get("traceback"),
+    }
+    dead = f'{{"args":{run.args},{json.dumps(fields, ensure_ascii=False)[1:]}'  # the text keeps each number as it is
+    own = Policy(**given({"meta": policy.get("meta"), "trace": checked(policy.get("trace"))}), dead=str(run.key))
+    args = f"{{{json.dumps(to['parameter'])}:{dead}}}"
+    return NewJob(new_job_id(), to["queue"], to["handler"], args, Once(), "", run.tenant, policy=own)

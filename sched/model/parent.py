@@ -1,0 +1,55 @@
+"""What a new job carries besides its request: `meta`, and what it inherits from the run that submits it. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
+from rota.sched.base.json_schema import check_json
+
+if TYPE_CHECKING:
+    from rota.sched.model.job import Call
+
+META_LIMIT = 4096
+"""The size limit of `meta`, in bytes of JSON."""
+
+
+class Parent(NamedTuple):
+    """What a run hands to the jobs that it submits. `meta` and `dead` are those of its policy."""
+
+    tenant: str | None
+    meta: Mapping[str, Any] | None
+    dead: str | None
+
+
+PARENT: ContextVar[Parent | None] = ContextVar("parent", default=None)
+"""The run that is submitting in this thread or task. None if there is none, or if it has nothing to hand on."""
+
+
+def carried(call: Call, own: object = None) -> dict[str, Any] | None:
+    """Returns the `meta` of a new job: that of its parent, then that of the app's hooks, then its `own`. The later one wins."""
+    parent, hooks = PARENT.get(), () if call.app is None else call.app.submit_hooks
+    found = dict(parent.meta or {}) if parent else {}
+    for hook in hooks:
+        found |= _checked(hook(call), f"the result of hook {getattr(hook, '__name__', 'on_submit')}")
+    found |= _checked(own, "meta")
+    if not found:
+        return None
+    text = json.dumps(found, ensure_ascii=False, separators=(",", ":"))
+    if (size := len(text.encode())) > META_LIMIT:
+        raise UsageError(f"meta has {size} bytes of JSON, the limit is {META_LIMIT}: pass large values as arguments")
+    copy: dict[str, Any] = json.loads(text)  # the caller may change its values before the job is stored
+    return copy
+
+
+def _checked(value: object, what: str) -> dict[str, Any]:
+    if value is None:
+        return {}
+    if not isinstance(value, Mapping):
+        raise UsageError(f'{what} is {quoted(value)}: give a dict of JSON values, such as {{"request_id": "7f3a"}}')
+    check_json(dict(value), what)
+    return dict(value)
