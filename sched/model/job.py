@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self, TypedDict
 
 from rota.sched.base.errors import Conflict
 from rota.sched.model.policy import NO_POLICY, Policy
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from typing import Unpack
 
-    from rota.sched.model.request import Options
+    from rota.sched.model.policy import Duration, Retry
 
 KEY_SECONDS = 7 * 86_400
 """The lifetime of an idempotency key, in seconds."""
@@ -41,6 +41,21 @@ replace: cancels the job, and stores the new one. A running attempt ends first, 
 def replacing(by: str) -> tuple[str, str]:
     """Returns the name and the reason for the cancel of a replaced job. `by` is the id of its replacement."""
     return f"job {by}", "it has the same key, and replaces this one"
+
+
+class Options(TypedDict, total=False):
+    """The options of a submit from a client, a handler's context, or AMQP. `Client.submit` documents them."""
+
+    key: str | None
+    name: str | None
+    queue: str | None
+    tenant: str | None
+    retry: Retry | Mapping[str, Any] | None
+    timeout: Duration | None
+    expires: Duration | None
+    expect: Duration | None
+    on_conflict: OnConflict | None
+    meta: Mapping[str, Any] | None
 
 
 class ResultType(Protocol):

@@ -22,6 +22,7 @@ from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
 from rota.sched.model.job import Call, NewJob, OnConflict
+from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
 from rota.sched.model.parent import PARENT, carried
 from rota.sched.model.policy import NO_POLICY, given, policy
 from rota.sched.timing.schedule import Once, Schedule
@@ -43,21 +44,6 @@ REASON_LIMIT = 500
 """The longest reason or note, in characters."""
 
 _dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, allow_nan=False).encode
-
-
-class Options(TypedDict, total=False):
-    """The options of a submit from a client, a handler's context, or AMQP. `Client.submit` documents them."""
-
-    key: str | None
-    name: str | None
-    queue: str | None
-    tenant: str | None
-    retry: Retry | Mapping[str, Any] | None
-    timeout: Duration | None
-    expires: Duration | None
-    expect: Duration | None
-    on_conflict: OnConflict | None
-    meta: Mapping[str, Any] | None
 
 
 class Parts(TypedDict, total=False):
