@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     import sqlalchemy as sa
-    from rota.sched.handlers.app import App
     from rota.sched.handlers.context import Parameters
+    from rota.sched.handlers.handler import Owner
     from rota.sched.member.heartbeat import Trust
     from rota.sched.model.job import Call, JobRef, NewJob
     from rota.sched.model.request import Options, Submittable
@@ -87,7 +87,7 @@ class RunContext:
         return deepcopy(self._attempt.policy.meta) or {}
 
     @property
-    def app(self) -> App | None:
+    def app(self) -> Owner | None:
         return self._attempt.handler.app
 
     def call(self) -> Any:

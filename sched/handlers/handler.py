@@ -12,6 +12,7 @@ from typing import (
     Generic,
     Literal,
     ParamSpec,
+    Protocol,
     TypedDict,
     TypeVar,
 )
@@ -36,7 +37,7 @@ from rota.sched.handlers.signature import (
     simple_types,
     wants_context,
 )
-from rota.sched.model.job import Call
+from rota.sched.model.job import Call, Origin
 from rota.sched.model.limits import Limit
 from rota.sched.model.on_dead import DeadRun
 from rota.sched.model.policy import Retry, given, positive
@@ -45,13 +46,19 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import timedelta
 
-    from rota.sched.handlers.app import App
     from rota.sched.handlers.context import Context
     from rota.sched.handlers.hooks import Hook
 
 P = ParamSpec("P")
 R = TypeVar("R")
 Isolate = Literal["process"]
+
+
+class Owner(Origin, Protocol):
+    """What a handler and its runs need from their `App`."""
+
+    inherit_tenant: bool
+    dead_handler: Handler[..., Any] | None
 
 
 class Handler(Generic[P, R]):
@@ -87,7 +94,7 @@ class Handler(Generic[P, R]):
         self.isolate = isolate
         self.limit = limit
         self.on_dead = on_dead
-        self.app: App | None = None
+        self.app: Owner | None = None
         self.hooks: list[Hook] = []
         """The hooks of the app around its runs."""
         self.is_async = inspect.iscoroutinefunction(called(function))
