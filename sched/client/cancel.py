@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.model.edits import Cancel
     from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
     from rota.sched.store.views import Page, Row, RowKind
 
 
@@ -40,8 +41,16 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     everything: bool,
     dry_run: bool,
     progress: Callable[[Cancelled], object] | None,
+    borrowed: bool = False,
 ) -> Plan[Cancelled]:
-    """Carries out `Client.cancel`. Raises UsageError if the request selects nothing, or has both a target and filters."""
+    """Carries out `Client.cancel`. Raises UsageError if the request selects nothing, or has both a target and filters.
+
+    borrowed: the plan runs in the caller's transaction.
+    """
+
+    def cancel(target: str) -> Transaction[Cancelled]:
+        return (store.borrowed_change if borrowed else store.change)(target, change)
+
     check_flags(everything=everything, dry_run=dry_run)
     check_callback(progress, "progress")
     check_state(state, JOB_STATES + STATES)
@@ -53,7 +62,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     if target is not None:
         if named:
             raise UsageError(f"a job together with {', '.join(named)}: give either the job or filters")
-        done: Cancelled = yield replace(store.change(target, change), dry=dry_run)
+        done: Cancelled = yield replace(cancel(target), dry=dry_run)
         return done
     if not set(named) - {"limit"}:
         raise UsageError(
@@ -70,7 +79,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         kinds.append("run")
     chosen = Filter(**given, state=state, limit=None, page=PORTION)
     yield from _check_names(store, chosen)
-    return (yield from _walk(store, kinds, chosen, change, limit=limit, progress=progress, dry_run=dry_run))
+    return (yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run))
 
 
 def _check_names(store: Store, which: Filter) -> Plan[None]:
@@ -94,7 +103,7 @@ def _walk(  # noqa: PLR0913 - the fields of the request
     store: Store,
     kinds: Sequence[RowKind],
     which: Filter,
-    change: Cancel,
+    cancel: Callable[[str], Transaction[Cancelled]],
     *,
     limit: int | None,
     progress: Callable[[Cancelled], object] | None,
@@ -116,7 +125,7 @@ def _walk(  # noqa: PLR0913 - the fields of the request
                 target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
                 full = len(taken) == limit
                 with suppress(NotFound):  # it has ended, and its history is gone
-                    done: Cancelled = yield replace(store.change(target, change), dry=dry_run or full)
+                    done: Cancelled = yield replace(cancel(target), dry=dry_run or full)
                     if done.nothing:
                         results.append(done)
                     elif more := full:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rota.sched.base.errors import NotFound, NotMigrated, Refused, Unreachable
+from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, Unreachable
 from rota.sched.base.ids import id_range, split_run
 from rota.sched.client.explain import explain
 from rota.sched.client.show import showing
@@ -63,6 +63,22 @@ def surely(attempt: Callable[[bool], Transaction[T]], remedy: str = "check the j
                 raise
         else:
             return answer
+
+
+def on_connection(connection: object, plan: Plan[T]) -> Plan[T]:
+    """Runs the transactions of a plan inside the caller's transaction."""
+    resume: Callable[[Any], Any] = plan.send
+    value = None
+    while True:
+        try:
+            txn = resume(value)
+        except StopIteration as done:
+            answer: T = done.value
+            return answer
+        try:
+            resume, value = plan.send, (yield connection, txn)
+        except RotaError as error:
+            resume, value = plan.throw, error
 
 
 def explaining(store: Store, target: str) -> Plan[list[Reason]]:

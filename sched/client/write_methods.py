@@ -52,8 +52,8 @@ class WriteMethods(Base):
         Args:
             call: the handler and its arguments, from `handler.call(...)`.
             when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
-            connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a psycopg
-                connection. The job exists once you commit. `AsyncClient` takes the asyncio versions.
+            connection: stores the job in a transaction of yours. Pass an SQLAlchemy connection or session, or a connection of
+                psycopg, psycopg2 or sqlite3. The job exists once you commit. `AsyncClient` takes the asyncio versions, and asyncpg.
             key: an idempotency key. For 7 days, the same request with this key returns the same job instead of a new one.
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
@@ -102,6 +102,7 @@ class WriteMethods(Base):
         limit: int | None = None,
         dry_run: bool = False,
         progress: Callable[[Cancelled], object] | None = None,
+        connection: object | None = None,
         **which: Unpack[RunKeywords],
     ) -> Plan[Cancelled]:
         """Cancels a job and its runs that have not started, or a single run, or all jobs and live runs that match the filters.
@@ -121,6 +122,7 @@ class WriteMethods(Base):
             dry_run: change nothing, and return what would be done.
             progress: a function that is called with the result of each batch of up to 500 matches. If it raises an exception, the
                 call stops.
+            connection: cancels in a transaction of yours, as for `submit`. The cancel takes effect when you commit.
             which: further keywords are the filters of `runs`, except `cause`. `error` selects only runs.
 
         Raises:
@@ -129,7 +131,9 @@ class WriteMethods(Base):
         """
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress}
-        return (yield from cancelling(self.store, target, change, which, state=state, limit=limit, **how))
+        borrowed = connection is not None
+        plan = cancelling(self.store, target, change, which, state=state, limit=limit, borrowed=borrowed, **how)
+        return (yield from plans.on_connection(connection, plan) if borrowed else plan)
 
     @request
     def update(  # noqa: PLR0913 - the fields of the request
@@ -143,6 +147,7 @@ class WriteMethods(Base):
         run_now: bool = False,
         by: str | None = None,
         reason: str | None = None,
+        connection: object | None = None,
         **parts: Unpack[Parts],
     ) -> Plan[Edited]:
         """Changes a stored job. Everything that you do not name stays the same.
@@ -161,6 +166,7 @@ class WriteMethods(Base):
             run_now: also start an extra run now.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
+            connection: changes the job in a transaction of yours, as for `submit`. The change takes effect when you commit.
             parts: new values for single fields: the parameters of `cron` and `every`, and `retry`, `timeout`, `expires`,
                 `expect` and `queue`. None restores the default. A `retry` given as a dict changes only the numbers in it.
 
@@ -171,6 +177,9 @@ class WriteMethods(Base):
         """
         args = by_name(args)
         change = Update(self._by(by), reason, when=when, args=args, parts=parts, version=version, run_now=run_now)
+        if connection is not None:
+            edited: Edited = yield connection, self.store.borrowed_change(target, change)
+            return edited
         return (yield from plans.surely(lambda _: self.store.change(target, change)))
 
     @request

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
@@ -13,7 +13,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import add_waits, change_limits
 from rota.sched.store.common.pauses import Pausing, change_circuit, resume_keys
 from rota.sched.store.optional import Declarations, Events, HeldChanges, Notifications, OnDead, SqlConnections
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
@@ -39,6 +39,11 @@ class BaseStore(Notifications, HeldChanges, Declarations, OnDead, Events, SqlCon
         """Applies a change to the job, run or queue `target`."""
         answer: T = yield from carry_out(self, target, change)
         return answer
+
+    def borrowed_change(self: Any, target: str, change: Change[T]) -> Transaction[T]:
+        """The same as `change`, for `run_on`: the caller's transaction may see an old snapshot, and commits later."""
+        txn: Transaction[T] = self.change(target, change)
+        return txn
 
     @transaction()
     def limits(self: Statements, change: LimitChange | None = None) -> Steps[list[Row]]:

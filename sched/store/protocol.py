@@ -101,6 +101,9 @@ class Requests(Protocol):
         - Refused: an extra run is not possible, because the job runs only once or must not overlap a run that is still alive.
         """
 
+    def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
+        """The same as `change`, for an update or a cancel in the caller's transaction (`run_on`)."""
+
     def limits(self, change: LimitChange | None = None) -> Transaction[list[Row]]:
         """Changes a limit, or raises NotFound. Without a change, returns all limits, with their rules and what waits for them."""
 

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from contextlib import closing
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import psycopg
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
 from rota.sched.base.errors import StoreFault, Unreachable, UsageError
+from rota.sched.base.ids import check_name
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
+from rota.sched.model.edits import Update
 from rota.sched.store.base import BaseStore
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.outside_transaction import apart
@@ -55,8 +57,9 @@ if TYPE_CHECKING:
     import sqlalchemy as sa
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
+    from rota.sched.model.edits import Change
     from rota.sched.store.base import Statements
-    from rota.sched.store.transaction import Transaction
+    from rota.sched.store.transaction import Steps, Transaction
     from rota.sched.store.user_writes import Patience, Write
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
@@ -144,20 +147,35 @@ class PostgresStore(
         from rota.sched.store.postgres.connections.borrowed import run_on  # noqa: PLC0415 - it imports sqlalchemy, as above
 
         try:
-            return run_on(connection, txn)
+            return run_on(connection, txn, self.masked_url)
         except StoreFault as fault:
             self._add_day(fault.__cause__, fault)
-        return run_on(connection, txn)
+        return run_on(connection, txn, self.masked_url)
 
     async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
         """The asyncio twin of `run_on`."""
         from rota.sched.store.postgres.connections.borrowed import run_on_async  # noqa: PLC0415 - as above
 
         try:
-            return await run_on_async(connection, txn)
+            return await run_on_async(connection, txn, self.masked_url)
         except StoreFault as fault:
             self._add_day(fault.__cause__, fault)
-        return await run_on_async(connection, txn)
+        return await run_on_async(connection, txn, self.masked_url)
+
+    def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
+        """The change commits later, so it creates a new queue apart, and always tells the schedulers from which time to read."""
+        txn = self.change(target, change)
+
+        def steps() -> Steps[T]:
+            if not isinstance(change, Update):
+                return (yield from txn.steps())
+            if isinstance(queue := change.parts.get("queue"), str):
+                yield from self._add_queues_apart([check_name(queue, "queue")])
+            edited: Any = yield from txn.steps()
+            yield from self.wake_at_commit(edited.job_id)
+            return cast("T", edited)
+
+        return txn.with_steps(steps)
 
     def _add_day(self, cause: BaseException | None, error: Exception) -> None:
         """Creates the day of history that a statement on a borrowed connection has missed. Raises `error` if it had another cause."""

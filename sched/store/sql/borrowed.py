@@ -1,13 +1,17 @@
-"""Runs transactions inside the caller's own transaction, on an SQLAlchemy connection that the caller commits."""
+"""Runs transactions inside the caller's own transaction, on a connection of SQLAlchemy or sqlite3 that the caller commits."""
 
 from __future__ import annotations
 
+import sqlite3
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
-from rota.sched.store.sql.link import drive, translate
+from rota.sched.store.common.wrong_connection import other_database, without_tables, wrong_connection
+from rota.sched.store.sql.bare_sqlite import wrapped
+from rota.sched.store.sql.link import drive, is_contention, translate
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
@@ -20,38 +24,77 @@ T = TypeVar("T")
 _SAVE, _UNDO, _KEEP = "savepoint rota_step", "rollback to savepoint rota_step", "release savepoint rota_step"
 _NO_SAVEPOINT = 1305
 """MySQL's error for a savepoint that does not exist."""
+_LOCK_FILE = "update rota_queue set name = name where 0"
+"""Makes a transaction the writer of an SQLite file. It waits for another writer, which a transaction that has read cannot do."""
+_READ_FIRST = (
+    "In SQLite, a transaction that has read cannot wait for another writer, such as `rota dev`. "
+    'Begin it with BEGIN IMMEDIATE. In Django, set "OPTIONS": {"transaction_mode": "IMMEDIATE"} for the database.'
+)
 
 
-def run_on(connection: object, txn: Transaction[T]) -> T:
-    """Runs a transaction on the caller's connection, and commits nothing.
+def run_on(connection: object, txn: Transaction[T], url: str) -> T:
+    """Runs a transaction on the caller's connection, and commits nothing. `url` is the store's, for messages.
 
-    If it fails, its writes are undone. Errors of the database reach the caller as SQLAlchemy raised them, unless the schema is missing.
+    If it fails, its writes are undone. Errors of the database reach the caller as its own statements raise them, unless the schema is
+    missing.
     """
     if isinstance(connection, Session | scoped_session):
         connection = connection.connection()
+    if error := other_database(connection, url):
+        raise error
+    if isinstance(connection, sqlite3.Connection):
+        with wrapped(connection) as lent:
+            return _step(lent, txn, url)
     if not isinstance(connection, sa.Connection):
-        raise _wrong(connection, "Connection or Session")
+        wanted = "SQLAlchemy's Connection or Session, or a connection of sqlite3"
+        raise wrong_connection(connection, wanted, url, awaited=False)
+    return _step(connection, txn, url)
+
+
+async def run_on_async(connection: object, txn: Transaction[T], url: str) -> T:
+    """The asyncio twin of `run_on`."""
+    if isinstance(connection, AsyncSession | async_scoped_session):
+        connection = await connection.connection()
+    if not isinstance(connection, AsyncConnection):
+        raise wrong_connection(connection, "SQLAlchemy's AsyncConnection or AsyncSession", url, awaited=True)
+    return await connection.run_sync(run_on, txn, url)
+
+
+def _step(connection: sa.Connection, txn: Transaction[T], url: str) -> T:
     _save(connection)
     try:
+        if connection.dialect.name == "sqlite":
+            _lock_file(connection)
         value = drive(connection, txn.steps())
     except BaseException as error:
         with suppress(exc.SQLAlchemyError):  # after a deadlock, the server has rolled back the whole transaction
             connection.exec_driver_sql(_UNDO)
             connection.exec_driver_sql(_KEEP)
         if isinstance(error, exc.DBAPIError) and isinstance(own := translate(error), NotMigrated):
-            raise own from error
+            raise without_tables(own, url, _other_file(connection, url)) from error
         raise
+    if txn.dry:
+        connection.exec_driver_sql(_UNDO)
     connection.exec_driver_sql(_KEEP)
     return value
 
 
-async def run_on_async(connection: object, txn: Transaction[T]) -> T:
-    """The asyncio twin of `run_on`."""
-    if isinstance(connection, AsyncSession | async_scoped_session):
-        connection = await connection.connection()
-    if not isinstance(connection, AsyncConnection):
-        raise _wrong(connection, "AsyncConnection or AsyncSession")
-    return await connection.run_sync(run_on, txn)
+def _lock_file(connection: sa.Connection) -> None:
+    try:
+        connection.exec_driver_sql(_LOCK_FILE)
+    except exc.OperationalError as error:
+        if error.orig is not None and is_contention(error):
+            error.add_note(_READ_FIRST)
+            error.orig.add_note(_READ_FIRST)
+        raise
+
+
+def _other_file(connection: sa.Connection, url: str) -> str:
+    """The SQLite file of a connection, unless that is the store."""
+    if connection.dialect.name != "sqlite":
+        return ""
+    file: str = connection.exec_driver_sql("pragma database_list").all()[0][2]
+    return "" if not file or Path(file).resolve() == Path(sa.make_url(url).database or "").resolve() else file
 
 
 def _save(connection: sa.Connection) -> None:
@@ -84,8 +127,3 @@ def _autocommit() -> UsageError:
         "connection is in autocommit mode and outside a transaction, so the job could not be part of one: "
         "use a connection without autocommit, or leave `connection` out"
     )
-
-
-def _wrong(connection: object, wanted: str) -> UsageError:
-    kind = type(connection)
-    return UsageError(f"connection is a {kind.__module__}.{kind.__qualname__}: give SQLAlchemy's {wanted}")

@@ -81,7 +81,7 @@ class Changes(Base):
         yield from self.add_queues({columns["queue"]})
         now = yield from self.now()
         ((queue, by, paused),) = yield Query(
-            sa.select(t.job.c.queue, t.job.c.paused_by, t.job.c.paused).where(t.job.c.id == job_id)
+            sa.select(t.job.c.queue, t.job.c.paused_by, t.job.c.paused).where(t.job.c.id == job_id).with_for_update()
         )
         due = rfc3339(columns["next_run_at"])
         changed = {
@@ -98,11 +98,11 @@ class Changes(Base):
         yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changed))
 
     def add_run(self, job_id: str, at: datetime) -> Steps[None]:
-        ((row,), tick) = (yield Query(sa.select(t.job).where(t.job.c.id == job_id))), rfc3339(at)
+        ((row,), tick) = (yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())), rfc3339(at)
         yield from self.add([claimed(row, tick, tick, tick)._replace(ready_at=tick)])
 
     def note(self, job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
-        ((known,),) = yield Query(sa.select(t.job.c.changes).where(t.job.c.id == job_id))
+        ((known,),) = yield Query(sa.select(t.job.c.changes).where(t.job.c.id == job_id).with_for_update())
         changes = json.dumps([*json.loads(known or "[]"), entry][-kept:], ensure_ascii=False)
         yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changes=changes))
 

@@ -1,4 +1,4 @@
-"""Submits in a caller's transaction in MariaDB or MySQL, whose default isolation is REPEATABLE READ.
+"""Submits and changes in a caller's transaction in MariaDB or MySQL, whose default isolation is REPEATABLE READ.
 
 There, a plain read sees an old snapshot, and a locking read of a missing row or a range also locks the gaps around it. Those locks would
 stall other jobs, and make callers deadlock who have nothing in common. So these steps insert placeholders first: a locking read then
@@ -13,17 +13,20 @@ from typing import TYPE_CHECKING, Any, Protocol
 import sqlalchemy as sa
 from rota.sched.model.edits import Cancelled
 from rota.sched.store.common.on_conflict import MarkedKeys
+from rota.sched.store.outside_transaction import apart
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import locking
-from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import Query, Steps, transaction
 from sqlalchemy.dialects import mysql
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from rota.sched.base.ids import IdRange
+    from rota.sched.model.access import Sender
     from rota.sched.model.edits import Cancel
     from rota.sched.model.job import NewJob
+    from rota.sched.store.common.changes import StoredJob
 
 DIALECTS = {"mysql", "mariadb"}
 _FIRST, _LAST = "0", "z"
@@ -89,14 +92,43 @@ class LatestKeys:
         return (yield from _lock_job(job_id)) or bool((yield from _live_ticks(job_id)))
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        assert tick is None
         now = yield from self.store.now()
-        job = (yield from _lock_job(job_id)) and (yield from self.store.cancel_job(job_id, change.why, now))
+        job = (
+            tick is None
+            and (yield from _lock_job(job_id))
+            and (yield from self.store.cancel_job(job_id, change.why, now))
+        )
         counts = [(0, 0, 0)]
         for each in (yield from _live_ticks(job_id)):
-            counts += [(yield from self.store.cancel_runs(job_id, change.why, now, each, running=change.running))]
+            if tick in {None, each}:
+                counts += [(yield from self.store.cancel_runs(job_id, change.why, now, each, running=change.running))]
         runs, asked, running = map(sum, zip(*counts, strict=True))
         return Cancelled(job, runs, asked, running)
+
+
+@dataclass(frozen=True, slots=True)
+class LatestChanges:
+    """The statements of a store for `carry_out`. They see the latest state of the job, which stays locked until the commit."""
+
+    store: Any
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.store, name)
+
+    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+        if not (yield from _lock_job(job_id)):
+            return None
+        row: StoredJob | None = yield from self.store.lock_job(job_id, sender)
+        return row and row._replace(live=len((yield from _live_ticks(job_id))))
+
+    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        return LatestKeys(self.store).cancel(job_id, tick, change)
+
+    def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+        """A new queue in the caller's transaction would hold up the workers of that queue."""
+        if queues := (yield from self.store.missing_queues({columns["queue"]})):
+            apart(self.store, transaction()(self.store.add_queues)(queues))
+        yield from self.store.redefine(job_id, columns)
 
 
 def _lock_job(job_id: str) -> Steps[bool]:

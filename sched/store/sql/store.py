@@ -13,7 +13,9 @@ from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown
+from rota.sched.store.common.changes import carry_out
 from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import Access
 from rota.sched.store.sql.admission import Admission
@@ -60,6 +62,7 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
+    from rota.sched.model.edits import Change
     from rota.sched.store.base import Statements
     from rota.sched.store.transaction import Transaction
     from rota.sched.store.user_writes import Patience
@@ -248,15 +251,21 @@ class SqlStore(
 
     # Transactions of handlers and callers.
 
-    @staticmethod
-    def run_on(connection: object, txn: Transaction[T]) -> T:
+    def run_on(self, connection: object, txn: Transaction[T]) -> T:
         """Runs a transaction inside the caller's open transaction, and commits nothing."""
-        return run_on(connection, txn)
+        return run_on(connection, txn, self.masked_url)
 
-    @staticmethod
-    async def arun_on(connection: object, txn: Transaction[T]) -> T:
+    async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
         """The asyncio twin of `run_on`."""
-        return await run_on_async(connection, txn)
+        return await run_on_async(connection, txn, self.masked_url)
+
+    def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
+        """In MariaDB and MySQL, the change sees the latest state of its job, and locks no gap (see `gap_locks.py`)."""
+        txn = self.change(target, change)
+        if self.dialect not in gap_locks.DIALECTS:
+            return txn
+        latest: Any = gap_locks.LatestChanges(self)
+        return txn.with_steps(lambda: carry_out(latest, target, change))
 
     @staticmethod
     def seal(connection: sa.Connection) -> AbstractContextManager[None]:

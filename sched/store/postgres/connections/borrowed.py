@@ -1,4 +1,7 @@
-"""Runs transactions inside the caller's own transaction, on a psycopg or SQLAlchemy connection that the caller commits."""
+"""Runs transactions inside the caller's own transaction, on a connection that the caller commits.
+
+The connection is one of psycopg, psycopg2 or asyncpg (`other_drivers.py`), bare or under SQLAlchemy.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +10,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
 import sqlalchemy as sa
-from psycopg.pq import TransactionStatus
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import NotMigrated, UsageError
+from rota.sched.store.common.wrong_connection import unwrapped, without_tables, wrong_connection
 from rota.sched.store.postgres.connections.link import PlainRows, driving, is_temporary, translate
+from rota.sched.store.postgres.connections.other_drivers import AsyncpgRows, Psycopg2Rows, as_psycopg, is_of
 from rota.sched.store.transaction import run_awaited, run_now
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
@@ -18,91 +22,121 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Transaction, Work
 
 T = TypeVar("T")
+Borrowed = PlainRows | Psycopg2Rows | AsyncpgRows
 
 _SAVE, _UNDO, _KEEP = "savepoint rota_step", "rollback to savepoint rota_step", "release savepoint rota_step"
+_DATE_STYLE = "select set_config('DateStyle', %s, true)"
 
 
-def run_on(connection: object, txn: Transaction[T]) -> T:
-    """Runs a transaction on the caller's connection, and commits nothing.
+def run_on(connection: object, txn: Transaction[T], url: str) -> T:
+    """Runs a transaction on the caller's connection, and commits nothing. `url` is the store's, for messages.
 
-    `connection` is a `psycopg.Connection`, or SQLAlchemy's `Connection` or `Session` over psycopg. Raises UsageError for any
+    `connection` is one of psycopg or psycopg2, or SQLAlchemy's `Connection` or `Session` over them. Raises UsageError for any
     other object, and for a connection in autocommit mode outside a transaction. If anything fails, its writes are undone.
     """
     if isinstance(connection, (Session, scoped_session)):
         connection = connection.connection()
     try:
-        return run_now(_step(PlainRows(_driver(connection)), txn))
-    except psycopg.Error as error:
+        return run_now(_step(_borrow(connection, url), txn, url))
+    except Exception as error:
         _raise_for_sqlalchemy(connection, error)
         raise
 
 
-async def run_on_async(connection: object, txn: Transaction[T]) -> T:
-    """The asyncio twin of `run_on`, for `psycopg.AsyncConnection` and SQLAlchemy's `AsyncConnection` and `AsyncSession`."""
+async def run_on_async(connection: object, txn: Transaction[T], url: str) -> T:
+    """The asyncio twin of `run_on`, for psycopg and asyncpg, and SQLAlchemy's `AsyncConnection` and `AsyncSession`."""
     if isinstance(connection, AsyncSession | async_scoped_session):
         connection = await connection.connection()
     try:
-        return await run_awaited(_step(PlainRows(await _async_driver(connection)), txn))
-    except psycopg.Error as error:
-        _raise_for_sqlalchemy(connection, error)
+        return await run_awaited(_step(await _borrow_async(connection, url), txn, url))
+    except Exception as error:
+        _raise_for_sqlalchemy(connection.sync_connection if isinstance(connection, AsyncConnection) else None, error)
         raise
 
 
-def _step(connection: PlainRows, txn: Transaction[T]) -> Work[T]:
+def _step(connection: Borrowed, txn: Transaction[T], url: str) -> Work[T]:
     """Errors that belong to the caller's transaction stay as they are: a conflict with another one, its time limits, its connection."""
+    if connection.autocommits:
+        raise UsageError(
+            "connection is in autocommit mode and outside a transaction, so the job could not be part of one: "
+            f"open a transaction ({_HOW_TO_BEGIN[type(connection)]}), or leave `connection` out"
+        )
     yield connection.command(_SAVE)
     try:
-        value = yield from driving(connection, txn.steps())
+        value = yield from _with_iso_dates(connection, txn)
     except GeneratorExit:
         raise
     except BaseException as error:
-        with suppress(psycopg.Error):  # the connection is lost
-            yield connection.execute(_UNDO)
-            yield connection.execute(_KEEP)
-        if isinstance(error, psycopg.Error) and not is_temporary(error):
-            raise translate(error) from error
-        raise
+        with suppress(Exception):  # the connection is lost
+            yield connection.command(_UNDO)
+            yield connection.command(_KEEP)
+        if (cause := as_psycopg(error)) is None or is_temporary(cause):
+            raise
+        own = translate(cause)
+        raise (without_tables(own, url) if isinstance(own, NotMigrated) else own) from cause
+    if txn.dry:
+        yield connection.command(_UNDO)
     yield connection.command(_KEEP)
     return value
 
 
-def _raise_for_sqlalchemy(connection: object, error: psycopg.Error) -> None:
+_HOW_TO_BEGIN = {
+    PlainRows: "`with connection.transaction():`",
+    Psycopg2Rows: "`with connection:`",
+    AsyncpgRows: "`async with connection.transaction():`",
+}
+
+
+def _with_iso_dates(connection: Borrowed, txn: Transaction[T]) -> Work[T]:
+    """Runs the steps. The converters read times only in the style ISO, so another style of the session pauses meanwhile."""
+    style = connection.date_style or "ISO"
+    if style.startswith("ISO"):
+        return (yield from driving(connection, txn.steps()))
+    yield connection.execute(_DATE_STYLE, ["ISO"])
+    value = yield from driving(connection, txn.steps())
+    yield connection.execute(_DATE_STYLE, [style])
+    return value
+
+
+def _raise_for_sqlalchemy(connection: object, error: Exception) -> None:
     """Wraps the driver's error as SQLAlchemy does for the caller's own statements, if the connection is one of SQLAlchemy."""
-    if isinstance(connection, sa.Connection | AsyncConnection):
-        lost = isinstance(error, psycopg.OperationalError) and (error.sqlstate or "08").startswith(("08", "57P"))
-        raise sa.exc.DBAPIError.instance(None, None, error, psycopg.Error, connection_invalidated=lost) from error
+    if not isinstance(connection, sa.Connection) or connection.closed or connection.invalidated:
+        return
+    adapter: Any = connection.connection.dbapi_connection
+    base = connection.dialect.loaded_dbapi.Error
+    if type(error).__module__.startswith("asyncpg."):
+        try:
+            adapter._handle_exception(error)  # noqa: SLF001 - SQLAlchemy has no public way to convert an error of asyncpg
+        except base as converted:
+            error = converted
+    if isinstance(error, base):
+        lost = connection.dialect.is_disconnect(error, adapter, None)
+        raise sa.exc.DBAPIError.instance(None, None, error, base, connection_invalidated=lost) from error
 
 
-def _driver(connection: object) -> psycopg.Connection[Any]:
-    if isinstance(connection, sa.Connection):
-        if not connection.in_transaction():
-            connection.begin()  # otherwise SQLAlchemy would skip the commit
-        connection = connection.connection.driver_connection
-    if not isinstance(connection, psycopg.Connection):
-        raise _wrong(connection, "a psycopg.Connection, or SQLAlchemy's Connection or Session over psycopg 3")
-    _check_transaction(connection)
-    return connection
+def _borrow(connection: object, url: str) -> Borrowed:
+    if isinstance(connection, sa.Connection) and not connection.in_transaction():
+        connection.begin()  # otherwise SQLAlchemy would skip the commit
+    driver = unwrapped(connection)
+    if isinstance(driver, psycopg.Connection):
+        return PlainRows(driver)
+    if is_of(driver, "psycopg2.extensions", "connection"):
+        return Psycopg2Rows(driver)
+    wanted = "a connection of psycopg or psycopg2, or SQLAlchemy's Connection or Session over them"
+    raise wrong_connection(connection, wanted, url, awaited=False)
 
 
-async def _async_driver(connection: object) -> psycopg.AsyncConnection[Any]:
+async def _borrow_async(connection: object, url: str) -> Borrowed:
+    driver: Any = connection
     if isinstance(connection, AsyncConnection):
         if not connection.in_transaction():
             await connection.begin()
-        connection = (await connection.get_raw_connection()).driver_connection
-    if not isinstance(connection, psycopg.AsyncConnection):
-        wanted = "a psycopg.AsyncConnection, or SQLAlchemy's AsyncConnection or AsyncSession over psycopg 3"
-        raise _wrong(connection, wanted)
-    _check_transaction(connection)
-    return connection
-
-
-def _wrong(connection: object, wanted: str) -> UsageError:
-    return UsageError(f"connection is a {type(connection).__module__}.{type(connection).__qualname__}: give {wanted}")
-
-
-def _check_transaction(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
-    if connection.autocommit and connection.pgconn.transaction_status == TransactionStatus.IDLE:
-        raise UsageError(
-            "connection is in autocommit mode and outside a transaction, so the job could not be part of one: "
-            "open a transaction (`with connection.transaction():`), or leave `connection` out"
-        )
+        driver = unwrapped(connection.sync_connection)
+    if isinstance(driver, psycopg.AsyncConnection):
+        return PlainRows(driver)
+    if is_of(driver, "asyncpg", "Connection"):
+        if isinstance(connection, AsyncConnection) and not driver.is_in_transaction():
+            await connection.exec_driver_sql("select 1")  # SQLAlchemy begins in asyncpg only with its first statement
+        return AsyncpgRows(driver)
+    wanted = "an async connection of psycopg or asyncpg, or SQLAlchemy's AsyncConnection or AsyncSession over them"
+    raise wrong_connection(connection, wanted, url, awaited=True)

@@ -25,6 +25,7 @@ from psycopg import errors, generators
 from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.store.postgres.connections.loaders import own_adapters
 from rota.sched.store.postgres.connections.session import BACKEND, Session
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
@@ -340,7 +341,7 @@ def driving(connection: Any, steps: Steps[T]) -> Work[T]:
 
 
 class PlainRows:
-    """A connection that a user's code has set up, but with rows as tuples and psycopg's own placeholders."""
+    """A connection that a user's code has set up, but with rows as tuples, psycopg's own placeholders and Rota's converters."""
 
     def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
         if connection.pgconn.pipeline_status:
@@ -351,6 +352,18 @@ class PlainRows:
         if issubclass(kind, (psycopg.RawCursor, psycopg.AsyncRawCursor)):
             kind = psycopg.Cursor if isinstance(connection, psycopg.Connection) else psycopg.AsyncCursor
         self._cursor = kind(connection, row_factory=tuple_row)
+        self._cursor._adapters = own_adapters()  # noqa: SLF001 - the public way registers them one by one, for each submit
+
+    @property
+    def autocommits(self) -> bool:
+        """Whether a statement would commit at once."""
+        connection = self._cursor.connection
+        return bool(connection.autocommit and connection.pgconn.transaction_status == TransactionStatus.IDLE)
+
+    @property
+    def date_style(self) -> str | None:
+        style: bytes | None = self._cursor.connection.pgconn.parameter_status(b"DateStyle")
+        return None if style is None else style.decode()
 
     def execute(self, sql: Any, params: Any = None) -> Any:
         """Returns the same cursor for each statement, so read its rows before the next one."""

@@ -1,18 +1,20 @@
 """Loaders for values that Python cannot represent. Only SQL from outside Rota writes such values.
 
-Without these loaders, a single such value would make the whole query fail.
+Without these loaders, a single such value would make the whole query fail. `own_adapters` has all converters of Rota's statements
+on a user's connection.
 """
 
 from __future__ import annotations
 
 import json
 from datetime import UTC, datetime
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 import psycopg
-from psycopg.adapt import Loader
+from psycopg.adapt import AdaptersMap, Loader
 from psycopg.pq import Format
-from psycopg.types.json import set_json_loads
+from psycopg.types.json import set_json_dumps, set_json_loads
 
 if TYPE_CHECKING:
     from psycopg.abc import AdaptContext, Buffer
@@ -52,3 +54,22 @@ def tolerate(connection: AdaptContext) -> None:
     """Registers these loaders on a connection."""
     connection.adapters.register_loader(_OID, _TimeLoader)
     set_json_loads(_read_json, connection)
+
+
+class _UtcLoader(_TimeLoader):
+    """Loads times in UTC, whatever the session's zone. In a zone with clock changes, Python adds durations by the wall clock."""
+
+    def __init__(self, oid: int, context: AdaptContext | None = None) -> None:
+        del context
+        super().__init__(oid)
+
+
+@cache
+def own_adapters() -> AdaptersMap:
+    """The converters of psycopg, without those that a program has registered for a connection or for all of them."""
+    adapters = AdaptersMap(types=psycopg.postgres.types)
+    psycopg.postgres.register_default_adapters(adapters)
+    adapters.register_loader(_OID, _UtcLoader)
+    set_json_loads(_read_json, adapters)
+    set_json_dumps(json.dumps, adapters)
+    return adapters

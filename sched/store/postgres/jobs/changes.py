@@ -69,6 +69,14 @@ select count(pg_notify('{WAKE_CHANNEL}', {late("j.next_run_at", _LATE)})) from r
 where j.id = %(id)s and (%(at_once)s or {sleeps_past("j.next_run_at")} or (not j.paused and {_LATE}))
 """
 
+# Claims may have passed the job's time, and that of the runs which the change has added, when a caller's transaction commits.
+WAKE_AT_COMMIT = f"""
+select pg_notify('{WAKE_CHANNEL}', {late("least(next_run_at, now())", "true")}) from rota.job where id = %(id)s
+"""
+ADD_QUEUE = """
+insert into rota.queue (name) select %(queue)s where not exists (select from rota.queue where name = %(queue)s) on conflict do nothing
+"""
+
 _PAUSE = f"clock_timestamp(), paused, paused_by, {tick('paused_at')}, paused_reason"
 LOCK_QUEUE_PAUSE = f"select {_PAUSE} from rota.queue where name = %(id)s for update"
 LOCK_JOB_PAUSE = f"select {_PAUSE} from rota.job where id = %(id)s for update"
@@ -96,7 +104,7 @@ class Changes:
 
     @staticmethod
     def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-        yield Query("insert into rota.queue (name) values (%s) on conflict do nothing", [columns["queue"]])
+        yield Query(ADD_QUEUE, {"queue": columns["queue"]})
         as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
         yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "args": for_jsonb(columns["args"])})
 
@@ -118,6 +126,10 @@ class Changes:
     @staticmethod
     def wake(job_id: str, *, at_once: bool) -> Steps[None]:
         yield Query(WAKE, {"id": job_id, "at_once": at_once})
+
+    @staticmethod
+    def wake_at_commit(job_id: str) -> Steps[None]:
+        yield Query(WAKE_AT_COMMIT, {"id": job_id})
 
     @staticmethod
     def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:

@@ -143,6 +143,7 @@ live as (
 select now(), due_at, limits, {DISPATCH} from me left join live on true
 """
 
+# An update in a caller's transaction can commit a new run so late that sweeps have passed its `claimed_at` (see ALIVE).
 READY = f"""
 with {LIVE_MEMBER},
 ready as materialized (
@@ -160,7 +161,7 @@ given as (
   update rota.run r set state = case when x.limits is null then 'waiting' else 'held' end,
     dispatch = case when x.limits is null then nextval('rota.number') else 0 end, scheduler = %(member)s, fence = null,
     owner = null, retry_at = null, ready_at = case when x.limits is not null then {HELD} end, dispatched_at = clock_timestamp(),
-    limits = x.limits
+    limits = x.limits, claimed_at = greatest(r.claimed_at, case when r.attempt = 0 then now() - interval '1 min' end)
   from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
 )
 select now(), was_ready, limits, {DISPATCH} from me left join given on true

@@ -310,14 +310,15 @@ class Submits(Shared):
                 batch = list(reversed(once.values()))
                 answers |= yield from _store(batch, now, new_queues=new_queues, always_wake=always_wake)
             if new_queues is False and len(answers) < len(jobs):
-                new_queues = None if always_wake and (yield from self._add_queues_apart(jobs)) else True
+                queues = {job.queue for job in jobs}
+                new_queues = None if always_wake and (yield from self._add_queues_apart(queues)) else True
         if repeated:
             yield Query(UNDO_REPEATED, {"ids": [job.id for job in jobs]})
         return [answers[job.id] for job in jobs]
 
-    def _add_queues_apart(self, jobs: Sequence[NewJob]) -> Steps[bool]:
+    def _add_queues_apart(self, queues: Iterable[str]) -> Steps[bool]:
         """Returns whether all queues exist. A new row in the caller's transaction would hold up the workers of its queue."""
-        names = [name for (name,) in (yield Query(MISSING_QUEUES, [sorted({job.queue for job in jobs})]))]
+        names = [name for (name,) in (yield Query(MISSING_QUEUES, [sorted(queues)]))]
         return not names or bool(apart(self, _add_queues(names)))
 
     def _refusals(self, jobs: Sequence[NewJob]) -> Steps[dict[str, JobRef | Refused]]:

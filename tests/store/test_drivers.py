@@ -1,0 +1,376 @@
+"""Submits, updates and cancels join the transaction of each driver, and no setting of the app's connection changes a value."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import sqlite3
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from functools import partial
+from typing import Any
+
+import asyncpg
+import psycopg
+import psycopg2
+import psycopg2.extras
+import pytest
+import sqlalchemy as sa
+from psycopg.rows import dict_row
+from psycopg.types.json import set_json_dumps, set_json_loads
+from psycopg.types.string import TextLoader
+from rota import App, AsyncClient, Client, Submission, after, at, cron, every
+from rota.sched.base.errors import Conflict, NotFound, NotMigrated, UsageError
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session
+
+from tests.store.stores import MARIADB, POSTGRES, on
+
+pytestmark = pytest.mark.xdist_group("drivers")
+app = App("mail")
+TEXT = "Łódź 🙂 'a' \"b\" \\ \\N \\n \t\r\n %s %(id)s $1 ? :x {,} NULL --"
+VALUE = {TEXT: [TEXT, 0.1 + 0.2, 1e300, 2**70, -1, None, True, "", {"a": "{}"}]}
+LATER = datetime(2090, 3, 26, 0, 30, 0, 123456, tzinfo=UTC)
+SETTINGS = {"timezone": "Europe/Berlin", "datestyle": "SQL, DMY", "standard_conforming_strings": "off"}
+
+
+@app.handler
+def send(value: Any = None) -> None: ...
+
+
+async def done(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+@dataclass
+class Caller:
+    """An app's connection in a transaction, with the client that fits it."""
+
+    client: Any
+    connection: Any
+    execute: Any
+    commit: Any
+    rollback: Any
+
+    async def __call__(self, method, *args, **options):
+        return await done(getattr(self.client, method)(*args, connection=self.connection, **options))
+
+
+async def with_codecs(connection):
+    for name in ("json", "jsonb"):
+        loads = partial(json.loads, parse_float=Decimal)
+        await connection.set_type_codec(name, encoder=json.dumps, decoder=loads, schema="pg_catalog")
+    for name in ("timestamptz", "uuid", "text", "int4", "bool"):
+        await connection.set_type_codec(name, encoder=repr, decoder=repr, schema="pg_catalog")
+
+
+async def bare_asyncpg(place, stack):
+    pool = await stack.enter_async_context(asyncpg.create_pool(place.url, min_size=1, init=with_codecs))
+    connection = await stack.enter_async_context(pool.acquire())
+    stack.push_async_callback(connection.execute, "rollback")
+    await connection.execute("begin")
+    ends = (partial(connection.execute, f"{end}; begin") for end in ("commit", "rollback"))
+    return Caller(AsyncClient(place.store), connection, connection.execute, *ends)
+
+
+async def bare_psycopg2(place, stack):
+    connection = stack.enter_context(
+        closing(psycopg2.connect(place.url, cursor_factory=psycopg2.extras.RealDictCursor))
+    )
+    psycopg2.extras.register_default_jsonb(connection, loads=str)
+    psycopg2.extensions.register_type(psycopg2.extensions.new_type((1184, 25, 16), "ODD", lambda *_: "?"), connection)
+    return Caller(Client(place.store), connection, connection.cursor().execute, connection.commit, connection.rollback)
+
+
+async def bare_psycopg(place, stack):
+    connection = stack.enter_context(closing(psycopg.connect(place.url, row_factory=dict_row)))
+    set_json_dumps(repr, connection)
+    set_json_loads(str, connection)
+    connection.adapters.register_loader("timestamptz", TextLoader)
+    return Caller(Client(place.store), connection, connection.execute, connection.commit, connection.rollback)
+
+
+async def bare_sqlite3(place, stack):
+    connection = stack.enter_context(closing(sqlite3.connect(place.engine.url.database)))
+    connection.row_factory, connection.text_factory = lambda *_: "?", bytes
+    return Caller(Client(place.store), connection, connection.execute, connection.commit, connection.rollback)
+
+
+async def under_sqlalchemy(driver, place, stack, *, session):
+    url = place.engine.url.set(drivername=f"{place.engine.name}+{driver}")
+    if driver.startswith(("async", "aio")):
+        engine, client = create_async_engine(url), AsyncClient(place.store)
+        stack.push_async_callback(engine.dispose)
+        own = await stack.enter_async_context(AsyncSession(engine) if session else engine.connect())
+    else:
+        engine, client = sa.create_engine(url), Client(place.store)
+        stack.callback(engine.dispose)
+        own = stack.enter_context(Session(engine) if session else engine.connect())
+    return Caller(client, own, lambda sql: own.execute(sa.text(sql)), own.commit, own.rollback)
+
+
+DRIVERS = {
+    "asyncpg": ("postgres", bare_asyncpg),
+    "asyncpg-connection": ("postgres", partial(under_sqlalchemy, "asyncpg", session=False)),
+    "asyncpg-session": ("postgres", partial(under_sqlalchemy, "asyncpg", session=True)),
+    "psycopg2": ("postgres", bare_psycopg2),
+    "psycopg2-connection": ("postgres", partial(under_sqlalchemy, "psycopg2", session=False)),
+    "psycopg2-session": ("postgres", partial(under_sqlalchemy, "psycopg2", session=True)),
+    "psycopg": ("postgres", bare_psycopg),
+    "sqlite3": ("sqlite", bare_sqlite3),
+    "aiosqlite-session": ("sqlite", partial(under_sqlalchemy, "aiosqlite", session=True)),
+    "mariadb-session": ("mariadb", partial(under_sqlalchemy, "pymysql", session=True)),
+}
+
+
+def on_drivers(*names):
+    cases = [
+        pytest.param(DRIVERS[name][0], name, id=name, marks=() if "sqlite" in name else pytest.mark.slow)
+        for name in names or DRIVERS
+    ]
+    return pytest.mark.parametrize(("place", "driver"), cases, indirect=["place"])
+
+
+on_postgres = on_drivers(*(name for name, (store, _) in DRIVERS.items() if store == "postgres"))
+
+
+@asynccontextmanager
+async def calling(place, driver):
+    async with AsyncExitStack() as stack:
+        yield await DRIVERS[driver][1](place, stack)
+
+
+@pytest.fixture
+def client(place):
+    with closing(Client(place.store)) as client:
+        yield client
+
+
+@on_drivers()
+async def test_a_job_exists_if_and_only_if_the_transaction_commits(place, driver):
+    async with calling(place, driver) as app:
+        for end, stored in ((app.rollback, (0, [])), (app.commit, (1, [1]))):
+            await app("submit", send.call())
+            await done(app.execute("insert into charge (id) values (1)"))
+            assert place.house.stored() == 0
+            await done(end())
+            assert (place.house.stored(), place.charges()) == stored
+
+
+@on_drivers()
+async def test_every_option_stores_what_the_client_itself_stores(place, driver, client):
+    def jobs(tag):
+        options = {"tenant": "acme", "retry": {"attempts": 3}, "timeout": 1.5, "queue": "new"}
+        return [
+            Submission(send.call(VALUE), at(LATER)),
+            Submission(send.call(VALUE), at(LATER), key=f"{tag} '\\\"%s ź", **options),
+            Submission(send.call(VALUE), cron("30 2 1 1 *", tz="Europe/Berlin"), name=f"yearly-{tag}", **options),
+            Submission(send.call(), at(LATER), key=tag, on_conflict="keep"),
+        ]
+
+    def stored(refs):
+        fields = ("args", "queue", "tenant", "schedule", "policy", "scheduled_for", "next_run_at")
+        rows = {row["id"]: row for row in place.house.find("job")}
+        return [[rows[ref.id][name] for name in fields] for ref in refs]
+
+    async with calling(place, driver) as app:
+        for name, value in SETTINGS.items() if place.engine.name == "postgresql" else ():
+            await done(app.execute(f"set {name} = '{value}'"))
+        together = await app("submit_many", jobs("a"))
+        singly = [(await app("submit_many", [job]))[0] for job in jobs("b")]
+        alike = await app("submit_many", [(send.call(VALUE), at(LATER))] * 2)
+        again = await app("submit_many", jobs("a")[1:])
+        await done(app.commit())
+    expected = stored(client.submit_many(jobs("c")))
+    assert (stored(together), stored(singly), stored(alike)) == (expected, expected, expected[:1] * 2)
+    assert [(ref.id, ref.duplicate) for ref in again] == [(ref.id, True) for ref in together[1:]]
+
+
+@on_drivers()
+async def test_a_conflict_leaves_the_transaction_usable_and_a_replace_takes_the_key(place, driver, client):
+    old = client.submit(send.call(1), after("1h"), key="k")
+    async with calling(place, driver) as app:
+        with pytest.raises(Conflict):
+            await app("submit", send.call(2), key="k")
+        new = await app("submit", send.call(2), key="k", on_conflict="replace")
+        await done(app.commit())
+    assert (place.house.outcomes(old.id), [row["id"] for row in place.house.find("job")]) == (["cancelled"], [new.id])
+
+
+@on_drivers()
+async def test_an_update_takes_effect_with_the_commit_and_changes_nothing_else(place, driver, client):
+    once = client.submit(send.call(VALUE), after("1h"), retry={"attempts": 3})
+    hourly = client.submit(send.call(), every("1h"), name="hourly")
+    before = place.house.find("job")
+    async with calling(place, driver) as app:
+        for end in (app.rollback, app.commit):
+            assert place.house.find("job") == before
+            for name, value in SETTINGS.items() if place.engine.name == "postgresql" else ():
+                await done(app.execute(f"set {name} = '{value}'"))
+            edited = await app("update", once.id, at(LATER), queue="other", reason=TEXT[:20])
+            extra = await app("update", "hourly", every("2h"), args={"value": VALUE}, run_now=True)
+            with pytest.raises(Conflict):
+                await app("update", "hourly", args={}, version=1)
+            await done(end())
+    rows = {row["id"]: row for row in place.house.find("job")}
+    args = next(row["args"] for row in before if row["id"] == once.id)
+    assert rows[once.id]["args"] == rows[hourly.id]["args"] == args
+    assert datetime.fromisoformat(rows[once.id]["scheduled_for"]) == datetime.fromisoformat(edited.next) == LATER
+    assert [run["scheduled_for"] for run in place.house.find("run")] == [extra.run]
+
+
+@on_drivers()
+async def test_a_cancel_takes_effect_with_the_commit(place, driver, client):
+    claimed = client.submit(send.call("claimed"))
+    place.house.claim(place.house.join())
+    keyed, _, kept = (client.submit(send.call(name), after("1h"), key=name) for name in ("keyed", TEXT[:9], "kept"))
+    async with calling(place, driver) as app:
+        for end in (app.rollback, app.commit):
+            assert (place.house.stored(), place.house.outcomes(claimed.id)) == (3, [])
+            await app("submit", send.call(TEXT[:9]), after("1h"))
+            assert (await app("cancel", "kept", dry_run=True)).job
+            assert (await app("cancel", "keyed")).job
+            assert (await app("cancel", claimed.id)).runs == 1
+            found = await app("cancel", handler="send", queue=send.call().queue, arg={"value": TEXT[:9]})
+            assert len(found.targets) == 2
+            with pytest.raises(NotFound):
+                await app("cancel", "unknown")
+            await done(end())
+    assert [row["id"] for row in place.house.find("job")] == [kept.id]
+    assert place.house.outcomes(keyed.id) == place.house.outcomes(claimed.id) == ["cancelled"]
+
+
+@on_postgres
+async def test_the_settings_of_the_session_stay(place, driver, client):
+    job = client.submit(send.call(), after("1h"))
+    async with calling(place, driver) as app:
+        await done(app.execute("set datestyle = 'German'"))
+        await app("update", job.id, at(LATER))
+        await done(app.execute("insert into charge (id) select 1 where current_setting('datestyle') like 'German%'"))
+        await done(app.commit())
+    assert place.charges() == [1]
+
+
+@on_postgres
+async def test_a_serialization_failure_is_raised_as_by_the_apps_own_statements(place, driver, client):
+    place.sql("insert into charge (id) values (1)")
+    raised = []
+    async with calling(place, driver) as app:
+        own = partial(app.execute, "update charge set cents = 0")
+        for n, statement in enumerate([own, partial(app, "submit", send.call(), key="1")]):
+            await done(app.execute("set transaction isolation level repeatable read"))
+            await done(app.execute("select 1"))
+            client.submit(send.call(), key=str(n))
+            place.sql("update charge set cents = 1")
+            with pytest.raises(Exception, match="could not serialize") as failure:
+                await done(statement())
+            raised.append((failure.type, type(getattr(failure.value, "orig", None))))
+            await done(app.rollback())
+    assert raised[0] == raised[1]
+
+
+@on_drivers("asyncpg", "psycopg2")
+async def test_a_cancel_creates_a_missing_day_of_history(place, driver, client):
+    job = client.submit(send.call(), after("1h"))
+    for day in place.sql("select inhrelid::regclass::text from pg_inherits where inhparent = 'rota.history'::regclass"):
+        place.sql(f"drop table {day}")
+    async with calling(place, driver) as app:
+        await app("cancel", job.id)
+        await done(app.commit())
+    assert place.house.outcomes(job.id) == ["cancelled"]
+
+
+@on(POSTGRES)
+def test_an_update_tells_the_schedulers_from_which_time_to_read(place, client):
+    """Claims pass the new time of the job while the transaction is open."""
+    job = client.submit(send.call(), after("1h"))
+    with psycopg.connect(place.url, autocommit=True) as listener:
+        listener.execute("listen rota_wake")
+        with place.engine.begin() as connection:
+            edited = client.update(job.id, after(0), queue="new", connection=connection)
+            client.submit(send.call(), after("1h"), queue="new")  # the new queue is not locked
+        note = next(note for note in listener.notifies() if note.payload)
+    assert timedelta(0) <= datetime.fromisoformat(edited.due) - datetime.fromtimestamp(int(note.payload), UTC)
+
+
+@on(POSTGRES)
+def test_an_extra_run_that_commits_after_minutes_is_recovered_from_a_lost_worker(place, client):
+    house = place.house
+    client.submit(send.call(), every("1h"), name="hourly")
+    with place.engine.begin() as connection:
+        client.update("hourly", run_now=True, connection=connection)
+        connection.execute(sa.text("update rota.run set claimed_at = claimed_at - interval '10 min'"))
+        place.sql("update rota.duty set low = now() - interval '5 min' where name = 'recovery'")
+    worker = house.join("worker")
+    assert house.begin(worker, *house.claim(scheduler := house.join()))
+    assert house.lose(scheduler, worker).requeued == 1
+
+
+@on(MARIADB)
+def test_changes_see_what_has_happened_since_the_snapshot_and_lock_no_gap(place, client):
+    paused, claimed = client.submit(send.call(), after("1h")), client.submit(send.call())
+    with place.engine.begin() as connection:
+        connection.execute(sa.text("select * from charge"))
+        client.pause(paused.id)
+        place.house.claim(place.house.join())
+        client.update(paused.id, at(LATER), connection=connection)
+        assert client.cancel(claimed.id, connection=connection).runs == 1
+        client.submit(send.call(), after("1h"))
+    assert [row["paused"] for row in place.house.find("job") if row["id"] == paused.id] == [True]
+
+
+@on(POSTGRES)
+async def test_connections_outside_a_transaction_are_refused(place, client):
+    engine = create_async_engine(place.engine.url.set(drivername="postgresql+asyncpg"), isolation_level="AUTOCOMMIT")
+    async with asyncpg.create_pool(place.url, min_size=1) as pool, pool.acquire() as bare, engine.begin() as wrapped:
+        for connection, remedy in (
+            (bare, "async with connection.transaction"),
+            (wrapped, "autocommit"),
+            (pool, "pool"),
+        ):
+            with pytest.raises(UsageError, match=remedy):
+                await AsyncClient(place.store).submit(send.call(), connection=connection)
+        with pytest.raises(UsageError, match="use `AsyncClient`"):
+            client.submit(send.call(), connection=bare)
+    await engine.dispose()
+    with closing(psycopg2.connect(place.url)) as connection:
+        connection.autocommit = True
+        with pytest.raises(UsageError, match="`with connection:`"):
+            client.submit(send.call(), connection=connection)
+        assert place.house.stored() == 0
+        with connection:
+            client.submit(send.call(), connection=connection)
+    assert place.house.stored() == 1
+
+
+@on(POSTGRES)
+def test_a_connection_to_another_database_gets_the_remedy(place, client, empty_store_url, tmp_path):
+    with closing(psycopg2.connect(empty_store_url)) as other, Client.open(f"sqlite:///{tmp_path}/dev.db") as dev:
+        with pytest.raises(NotMigrated, match="another database than the store"):
+            client.submit(send.call(), connection=other)
+        with pytest.raises(UsageError, match=r"one to Postgres, but the store is sqlite.*ROTA_STORE"):
+            dev.submit(send.call(), connection=other)
+    with closing(sqlite3.connect(":memory:")) as other, pytest.raises(UsageError, match="one to SQLite"):
+        client.submit(send.call(), connection=other)
+
+
+@on("sqlite")
+def test_another_sqlite_file_gets_its_url_as_the_remedy(place, client, tmp_path):
+    file = tmp_path.resolve() / "app.db"
+    with closing(sqlite3.connect(file)) as other, pytest.raises(NotMigrated, match=f"ROTA_STORE=sqlite:///{file} "):
+        client.submit(send.call(), connection=other)
+
+
+@on("sqlite")
+def test_an_sqlite_transaction_that_has_read_an_old_state_gets_the_remedy(place, client):
+    with closing(sqlite3.connect(place.engine.url.database, isolation_level=None)) as connection:
+        with pytest.raises(UsageError, match="autocommit"):
+            client.submit(send.call(), connection=connection)
+        connection.execute("begin")
+        connection.execute("select * from charge").fetchall()
+        client.submit(send.call())
+        with pytest.raises(sqlite3.OperationalError, match="BEGIN IMMEDIATE"):
+            client.submit(send.call(), connection=connection)
+        assert connection.in_transaction
