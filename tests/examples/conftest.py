@@ -1,0 +1,3 @@
+"""The tests here run the apps of docs/examples from Rota's wheel."""
+
+from tests.examples.wheel import example, installed_wheel  # noqa: F401 - fixtures
