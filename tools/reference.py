@@ -176,6 +176,7 @@ ERRORS = tuple(
 VALUES = (
     Schedule,
     rota.JobRef,
+    rota.DeadRun,
     Edited,
     PauseResult,
     Triggered,
@@ -190,11 +191,11 @@ VALUES = (
 )
 """Classes that users read and do not create."""
 SECTIONS: dict[str, tuple[Any, ...]] = {
-    "Define handlers": (rota.App, Handler, rota.Retry, rota.Context, rota.DeadRun, rota.current_run, rota.RunFilter),
+    "Define handlers": (rota.App, Handler, rota.Retry, rota.Context, rota.current_run, rota.RunFilter),
     "Limit jobs": (rota.Limit, rota.Each, rota.Breaker),
     "End an attempt": (rota.NoRetry, rota.RetryAfter, rota.Snooze, rota.Cancel),
     "Set the time": (rota.at, rota.after, rota.cron, rota.every, Schedule),
-    "Submit and manage jobs": (rota.Client, rota.AsyncClient, rota.Submission),
+    "Submit and manage jobs": (rota.Call, rota.Client, rota.AsyncClient, rota.Submission),
     "Results": VALUES[1:],
     "Errors": ERRORS,
 }

@@ -176,3 +176,12 @@ def _tls_option(name: str, value: str) -> dict[str, str | bool]:
     if value not in {"verify_peer", "verify_none"}:
         raise ValueError(f"verify={value!r} is neither verify_peer nor verify_none")
     return {"verify": value == "verify_peer"}
+
+
+def check_url(url: object, app: str) -> str:
+    """Returns the store of an app if it has the form of a URL. Otherwise raises UsageError."""
+    if not isinstance(url, str) or "://" not in url:
+        raise UsageError(
+            f"the store of app {app} is {shown(url)}: give a URL as text, or leave it out to use ROTA_STORE"
+        )
+    return url

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.urls import check_url
 from rota.sched.client.client import AsyncClient, Client
 from rota.sched.handlers.context import current_run
 from rota.sched.store import open_store
@@ -116,12 +117,7 @@ def _way(call: Call, connection: object | None) -> Context | _Framework | None:
 def _own_store(app: Origin | None) -> str | None:
     if app is None or app.store is None:
         return None
-    url = app.store() if callable(app.store) else app.store
-    if not isinstance(url, str) or not url.strip():
-        raise UsageError(
-            f"the store of app {app.name} is {url!r}: give a URL as text, or leave it out to use ROTA_STORE"
-        )
-    return url
+    return check_url(app.store() if callable(app.store) else app.store, app.name)
 
 
 @atexit.register

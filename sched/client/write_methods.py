@@ -58,6 +58,7 @@ class WriteMethods(Base):
             on_conflict: what to do if another job has this key. "refuse" is the default: raise Conflict unless the request is the
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
                 if it has not started, and stores this one.
+            meta: JSON values by name, such as a request id, which the run finds in `ctx.meta`. For jobs that run once.
             name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.

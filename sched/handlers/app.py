@@ -22,6 +22,7 @@ from typing import (
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
+from rota.sched.base.urls import check_url
 from rota.sched.handlers.callables import declared
 from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions
@@ -124,7 +125,7 @@ class App:
     ) -> None:
         check_flags(qualified=qualified, inherit_tenant=inherit_tenant)
         self.name = check_name(name, "app name")
-        self.store = store
+        self.store = store if store is None or callable(store) else check_url(store, name)
         self.qualified, self.inherit_tenant = qualified, inherit_tenant
         self.dead_handler: Handler[..., Any] | None = None
         self.submit_hooks: list[SubmitHook] = []

@@ -1233,4 +1233,22 @@ MUTATIONS = (
         (Edit(RECORDING, "copy.deepcopy(value)", "copy.copy(value)"),),
         (WRITE_EDGES + "test_sql_text_has_a_copy_of_each_value",),
     ),
+    Mutation(
+        "deaths-loop",
+        0,
+        (Edit("sched/model/request.py", '"dead": parent and parent.dead', '"dead": None'),),
+        ("tests/unit/test_on_dead.py::test_neither_the_job_for_a_death_nor_its_children_cause_another",),
+    ),
+    Mutation(
+        "last-worker-decides-on-dead",
+        0,
+        (
+            Edit(
+                "sched/model/declarations.py",
+                "for each in sorted(found, key=_age) for whose",
+                "for each in found[-1:] for whose",
+            ),
+        ),
+        (CONFORMANCE + "test_on_dead_counts_while_a_live_worker_declares_it",),
+    ),
 )
