@@ -48,7 +48,7 @@ class SharedLink:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         link, lock = self._own.get()
         if not lock.acquire(blocking=False):
-            txn = replace(txn, deadline=txn.deadline or time.monotonic() + self.seconds)
+            txn = replace(txn, deadline=min(txn.deadline, time.monotonic() + self.seconds))
             if not lock.acquire(timeout=self.seconds):
                 raise _still_waiting()
         try:
