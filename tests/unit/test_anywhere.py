@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 
 import pytest
-from rota import App, Call, Client, Context, Retry, Submission, UsageError, after, every
+from rota import App, Call, Client, Context, Retry, Submission, Unreachable, UsageError, after, every
 from rota.sched.client import default
 from rota.sched.store import open_store
 from rota.testing import Sandbox
@@ -239,3 +239,18 @@ def test_a_handler_knows_its_last_attempt(retry, expected):
         fail.call().submit(retry=retry)
         assert sandbox.advance("1d")[-1].outcome == "dead"
     assert seen == expected
+
+
+def test_an_async_request_waits_in_line_no_longer_than_its_time_limit(stores):
+    with Client.open(stores[0], timeout=0.01) as client:
+        awaited = default.Clients.of(client).awaited
+
+        async def five():
+            return await asyncio.gather(
+                *(awaited.submit(Call("note", {}, "shop")) for _ in range(5)), return_exceptions=True
+            )
+
+        with client._link._own.get()[1]:  # a request of another thread hangs
+            errors = asyncio.run(five())
+    assert [type(error) for error in errors] == [Unreachable] * 5
+    assert stored(stores[0]) == 0
