@@ -28,6 +28,7 @@ from contextlib import AsyncExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.base.arguments import check_flags, quoted
@@ -40,7 +41,7 @@ from rota.sched.handlers.app import App
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.scheduler.simulated import SimulatedScheduler
-from rota.sched.store.sql.store import SqlStore
+from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.transaction import Steps, transaction
 from rota.workers import event_loop, failure_log
 from rota.workers.attempt import Attempt
@@ -105,7 +106,7 @@ def _marking_ctrl_c() -> Iterator[None]:
 
 
 @transaction()
-def _next_room(store: SqlStore) -> Steps[datetime | None]:
+def _next_room(store: SandboxStore) -> Steps[datetime | None]:
     """The next start of a rate or end of a pause that a held run waits for."""
     now = yield from store.clock()
     turns = yield from store.turns(now, 1)
@@ -132,8 +133,10 @@ class Sandbox:
         self.runs: list[Ran] = []
         """All attempts so far, in order."""
         self._folder = tempfile.TemporaryDirectory(prefix="rota-sandbox-")
-        self._store = SqlStore(f"sqlite:///{self._folder.name}/jobs.db")
-        self._store.durable = False
+        file = Path(self._folder.name, "jobs.db")
+        self._store = SandboxStore(file)
+        self.url = f"sqlite:///{file}"
+        """The URL of the sandbox's database. If your app uses it in the test, handlers and endpoints see the same tables."""
         self._store.adjust = self._tick
         self._store.bookmarks.window = 10**9  # each look sees all keys, so it knows which one has room next
         self._store.migrate()

@@ -1,0 +1,168 @@
+"""The store of a sandbox. Code under test may pass it a connection to any database, or a mock.
+
+A request on a connection to the sandbox's own file joins that transaction. On another connection or session of SQLAlchemy, it gets its
+answer from a dry run, and takes effect at the commit. Other objects report no commit, so their requests take effect at once.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+from weakref import WeakKeyDictionary
+
+import sqlalchemy as sa
+from rota.sched.store.sql.store import SqlStore
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
+from sqlalchemy.orm import Session, scoped_session
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.store.transaction import Steps, Transaction
+    from sqlalchemy.orm import SessionTransaction
+
+T = TypeVar("T")
+
+_BLOCKING = (sa.Connection, Session, scoped_session, sa.Engine, sqlite3.Connection)
+_AWAITED = (AsyncConnection, AsyncSession, async_scoped_session, AsyncEngine)
+
+
+class SandboxStore(SqlStore):
+    """An SQLite store in `file`, which need not survive a power failure."""
+
+    durable = False
+
+    def __init__(self, file: Path) -> None:
+        super().__init__(f"sqlite:///{file}")
+        self._file = file.resolve()
+        self._pending: WeakKeyDictionary[Session | sa.Connection, _Pending] = WeakKeyDictionary()
+
+    def run_on(self, connection: object, txn: Transaction[T]) -> T:
+        """Raises UsageError for an engine and for an async connection of SQLAlchemy, as every store does."""
+        connection = connection() if _is(connection, scoped_session) else connection  # type: ignore[operator]
+        if _is(connection, sa.Engine, *_AWAITED) or self._is_own(connection):
+            return super().run_on(connection, txn)
+        if not _is(connection, Session, sa.Connection):
+            return self.run_together([txn])
+        assert isinstance(connection, Session | sa.Connection)
+        if connection not in self._pending:
+            self._pending[connection] = _Pending(self, connection)
+        if not connection.in_transaction():
+            connection.begin()
+        return self._pending[connection].add(txn)
+
+    async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
+        """The asyncio twin of `run_on`."""
+        given: Any = connection() if _is(connection, async_scoped_session) else connection  # type: ignore[operator]
+        if _is(given, AsyncEngine, *_BLOCKING):
+            return await super().arun_on(given, txn)
+        if _is(given, AsyncSession, AsyncConnection):
+            answer: T = await given.run_sync(self.run_on, txn)
+            return answer
+        return self.run_together([txn])
+
+    def _is_own(self, connection: Any) -> bool:
+        """Whether a connection is one to the file of this store."""
+        if _is(connection, Session):
+            connection = connection.connection()
+        if _is(connection, sqlite3.Connection):
+            file = sqlite3.Cursor(connection).execute("pragma database_list").fetchall()[0][2]
+        elif _is(connection, sa.Connection) and connection.dialect.name == "sqlite":
+            file = connection.exec_driver_sql("pragma database_list").all()[0][2]
+        else:
+            return False
+        return Path(file.decode() if isinstance(file, bytes) else file).resolve() == self._file
+
+    def run_together(self, txns: Sequence[Transaction[T]]) -> T:
+        """Runs transactions as one, with the options of the last. Returns the result of the last."""
+
+        def steps() -> Steps[T]:
+            for txn in txns[:-1]:
+                yield from txn.steps()
+            return (yield from txns[-1].steps())
+
+        with closing(self.link("test")) as link:
+            return link.run(replace(txns[-1].with_steps(steps), reads=False))
+
+    def close(self) -> None:
+        """Also drops the requests of transactions that are still open."""
+        for pending in self._pending.values():
+            pending.rollback()
+        super().close()
+
+
+def _is(value: object, *kinds: type) -> bool:
+    """Unlike `isinstance`, this is false for a mock with a `spec`."""
+    return issubclass(type(value), kinds)
+
+
+class _Pending:
+    """The requests that wait for the commit of a connection or session. A rollback drops them, also that of a savepoint."""
+
+    def __init__(self, store: SandboxStore, owner: Session | sa.Connection) -> None:
+        self._store = store
+        self._txns: list[Transaction[Any]] = []
+        self._savepoints: list[int] = []
+        """For each open savepoint, the number of requests before it. A savepoint from before the first request is missing."""
+        self._committed = False
+        listeners: dict[str, Any] = (
+            {
+                "after_transaction_create": self._session_began,
+                "after_commit": self._session_committed,
+                "after_transaction_end": self._session_ended,
+            }
+            if isinstance(owner, Session)
+            else {
+                "commit": self.commit,
+                "rollback": self.rollback,
+                "savepoint": self._save,
+                "release_savepoint": self._release,
+                "rollback_savepoint": self._undo,
+            }
+        )
+        for event, listener in listeners.items():
+            sa.event.listen(owner, event, listener)
+
+    def add(self, txn: Transaction[T]) -> T:
+        """Returns the answer that a request gets after the earlier ones."""
+        answer: T = self._store.run_together([*self._txns, replace(txn, dry=True)])
+        if not (txn.dry or txn.reads):
+            self._txns.append(txn)
+        return answer
+
+    def commit(self, *_: object) -> None:
+        txns = self._txns
+        self.rollback()
+        if txns:
+            self._store.run_together(txns)
+
+    def rollback(self, *_: object) -> None:
+        self._txns, self._savepoints = [], []
+
+    def _save(self, *_: object) -> None:
+        self._savepoints.append(len(self._txns))
+
+    def _release(self, *_: object) -> None:
+        del self._savepoints[-1:]
+
+    def _undo(self, *_: object) -> None:
+        del self._txns[self._savepoints.pop() if self._savepoints else 0 :]
+
+    # The commit of a session counts even inside a transaction of its connection, which many test suites roll back at the end.
+
+    def _session_began(self, _: Session, transaction: SessionTransaction) -> None:
+        if transaction.nested:
+            self._save()
+
+    def _session_committed(self, _: Session) -> None:
+        self._committed = True
+
+    def _session_ended(self, _: Session, transaction: SessionTransaction) -> None:
+        committed, self._committed = self._committed, False
+        if transaction.nested:
+            (self._release if committed else self._undo)()
+        elif transaction.parent is None:
+            (self.commit if committed else self.rollback)()
