@@ -2,8 +2,8 @@
 
 The console is served, too, if the extra `web` is installed.
 
-Without ROTA_STORE, the jobs are in an SQLite file in the folder `.rota`. Without ROTA_BROKER, the messages are in this process. If
-the process is killed, the next start recovers its runs.
+Without ROTA_STORE, the jobs are in the SQLite file that the app names, or else in one in the folder `.rota`. Without ROTA_BROKER, the
+messages are in this process. If the process is killed, the next start recovers its runs.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from rota.sched.base import extras
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import RunKey
+from rota.sched.base.masks import mask
 from rota.sched.client.client import AsyncClient
 from rota.sched.member.lifecycle import end_at_once
 from rota.sched.member.settings import Settings
@@ -53,7 +54,7 @@ AGAIN = "ROTA_DEV_AGAIN"
     "rota dev billing.py",
     "rota dev billing:app --concurrency 4",
     options={
-        "store": text("The store. Default: ROTA_STORE, or an SQLite file in .rota.", "URL"),
+        "store": text("The store. Default: ROTA_STORE, the SQLite file of App(store=...), or one in .rota.", "URL"),
         "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
         "namespace": BROKER["namespace"],
         "concurrency": text("The most runs at a time. Default: 16.", "N"),
@@ -71,7 +72,6 @@ def dev(
     Runs a scheduler and a worker in one process, and shows the runs as they end. Restarts when the code changes.
     """
     found = Settings.from_env(os.environ, app=_reference(app), drain_timeout=5, **options).need("app")
-    settings = replace(found, store=found.store or _own_store(), broker=found.broker or "local:")
     prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
     prepare()
     from rota.sched.handlers.load_app import load_app  # noqa: PLC0415 - as in all commands
@@ -79,7 +79,7 @@ def dev(
 
     before = _sources()
     try:
-        loaded = load_app(settings.app)
+        loaded = load_app(found.app)
     except UsageError as error:
         if not os.environ.get(AGAIN):
             raise
@@ -90,6 +90,7 @@ def dev(
         output.complain("waiting for a change")
         changed: str | None = asyncio.run(_changed(before, blamed))
     else:
+        settings = replace(found, store=found.store or _store_of(loaded), broker=found.broker or "local:")
         try:
             changed = event_loop.run(_run(settings, loaded, before, prepare))
         except KeyboardInterrupt:  # the second one: do not wait for threads
@@ -110,6 +111,19 @@ def _reference(app: str | None) -> str | None:
         raise UsageError(f"there is no file {app}: give the file that has your app, or MODULE:app")
     sys.path.insert(0, str(path.parent))
     return f"{path.stem}:app"
+
+
+def _store_of(app: App) -> str:
+    """The store for an app if none is set. A server has to be named on purpose, because it may be that of production."""
+    url = app.store() if callable(app.store) else app.store
+    if not url:
+        return _own_store()
+    if not url.startswith("sqlite"):
+        raise UsageError(
+            f"app {app.name} submits its jobs to {mask(url)}, and `rota dev` uses a server only if you name it: "
+            "give this URL as --store or ROTA_STORE"
+        )
+    return url
 
 
 def _own_store() -> str:

@@ -114,6 +114,37 @@ def test_it_uses_the_store_and_the_broker_of_the_environment(tmp_path, store_url
         assert dev.process.wait(BOUND) == 0
 
 
+class DevWithStore(Dev):
+    """Its app names the store STORE."""
+
+    def write(self, version):
+        code = APP.replace("VERSION", version).replace('App("shop")', 'App("shop", store=os.environ["STORE"])')
+        (self.folder / "shop.py").write_text(code, encoding="utf-8")
+
+
+def test_a_job_joins_a_transaction_in_the_sqlite_file_that_the_app_names(tmp_path):
+    url = f"sqlite:///{tmp_path}/app.db"
+    with closing(sqlite3.connect(tmp_path / "app.db", timeout=BOUND)) as own, Client.open(url) as client:
+        own.executescript("create table effect (key integer); create table alembic_version (version_num text)")
+        dev = DevWithStore(tmp_path, STORE=url)
+        try:
+            dev.until(lambda: dev.logged("shop:app runs with 2 handlers"))
+            for key, end in ((1, own.rollback), (2, own.commit)):
+                client.submit(Call("write", {"key": key}, "shop"), connection=own)
+                end()
+            dev.until(lambda: dev.logged("write(key=2)  succeeded"))
+        finally:
+            dev.process.send_signal(signal.SIGINT)
+            assert dev.process.wait(BOUND) == 0
+        assert own.execute("select key from effect").fetchall() == [(2,)]
+
+
+def test_a_server_that_only_the_app_names_is_refused(tmp_path, store_url):
+    dev = DevWithStore(tmp_path, STORE=store_url)
+    assert dev.process.wait(BOUND) == 2
+    assert dev.logged("give this URL as --store or ROTA_STORE")
+
+
 def test_a_job_that_waits_is_shown(dev):
     with Client.open(dev.url) as client:
         client.submit(Call("later", {}, "shop"))
