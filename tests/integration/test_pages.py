@@ -122,8 +122,11 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}")
     before = set(sys.modules)
     yield tmp_path
-    for name in set(sys.modules) - before:
-        if str(tmp_path) in (getattr(sys.modules[name], "__file__", None) or ""):
+    new = {name: sys.modules[name] for name in set(sys.modules) - before}
+    # A package without `__init__.py` has only a path.
+    places = {name: getattr(each, "__file__", None) or str(getattr(each, "__path__", "")) for name, each in new.items()}
+    for name, place in places.items():
+        if str(tmp_path) in place:
             del sys.modules[name]
 
 

@@ -23,6 +23,7 @@ from psycopg.types.json import set_json_dumps, set_json_loads
 from psycopg.types.string import TextLoader
 from rota import App, AsyncClient, Client, Submission, after, at, cron, every
 from rota.sched.base.errors import Conflict, NotFound, NotMigrated, UsageError
+from rota.sched.client.plans import BATCH
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
@@ -306,6 +307,20 @@ def test_an_extra_run_that_commits_after_minutes_is_recovered_from_a_lost_worker
     worker = house.join("worker")
     assert house.begin(worker, *house.claim(scheduler := house.join()))
     assert house.lose(scheduler, worker).requeued == 1
+
+
+@on(POSTGRES)
+async def test_asyncpg_submits_several_batches_through_a_pooler(place, make_pgbouncer):
+    pooler = make_pgbouncer(store=place.url)
+    async with (
+        asyncpg.create_pool(pooler.url, min_size=1, statement_cache_size=0) as pool,
+        pool.acquire() as connection,
+        connection.transaction(),
+    ):
+        jobs = [Submission(send.call(n), key=str(n)) for n in range(BATCH + 1)]
+        await AsyncClient(place.store).submit_many(jobs, connection=connection)
+        assert await connection.fetchval("select count(*) from pg_prepared_statements") == 0
+    assert place.sql("select count(*) from rota.job") == [BATCH + 1]
 
 
 @on(MARIADB)

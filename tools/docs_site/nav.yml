@@ -16,10 +16,13 @@ nav:
           - docs/guides/writes.md
           - docs/guides/long-jobs.md
           - docs/guides/hooks.md
+          - docs/guides/layout.md
+          - docs/guides/fastapi.md
           - docs/guides/django.md
           - docs/guides/amqp.md
           - docs/guides/testing.md
           - docs/examples/shop/README.md
+          - docs/examples/tickets/README.md
       - Run Rota:
           - docs/guides/operating.md
           - docs/guides/console.md

@@ -1,0 +1,1 @@
+"""A shop for tickets, on FastAPI and Rota."""
