@@ -4,6 +4,7 @@ rule_files:
 
 scrape_configs:
   # Schedulers and workers (ROTA_METRICS). Several on a host use this port and the next ones.
+  # The first port of a worker counts all its processes, and has the app's own metrics.
   - job_name: rota
     static_configs:
       - targets: ["app-1.example:9464", "app-1.example:9465", "app-2.example:9464", "app-2.example:9465"]

@@ -71,6 +71,8 @@ class Executor:
         self._tasks: dict[Attempt, asyncio.Task[Any]] = {}
         self.stuck: set[Attempt] = set()
         """The attempts that were given up, but whose handlers are still running."""
+        self.runs = 0
+        """The number of attempts that were submitted for this process, and not for an isolated one."""
         for _ in range(self.size):
             self._start_thread()
 
@@ -80,7 +82,9 @@ class Executor:
     def submit(self, attempts: Iterable[Attempt]) -> None:
         """Starts async attempts at once, and others as soon as a thread or process is free."""
         for attempt in attempts:
-            if attempt.handler.is_async or attempt.isolated:
+            isolated = attempt.isolated
+            self.runs += not isolated
+            if isolated or attempt.handler.is_async:
                 self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=self._origin.copy())
             else:
                 self._todo.append(attempt)

@@ -8,6 +8,8 @@ Loading an app takes as long as hundreds of short attempts. So an attempt that f
 a new one or a used one. Only a few processes start at a time, because more would slow each other down. That number doubles while
 an attempt keeps waiting: the handlers may be long, or the app's import may wait for something other than a core.
 
+A worn process (`wear.py`) keeps taking attempts until a new process has loaded the app. It ends when it is idle after that.
+
 No process is a fork. Apps open connections and start threads on import, and each process needs its own.
 """
 
@@ -28,6 +30,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import RotaError
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
 from rota.workers.isolated_child import LENGTH, live, order
+from rota.workers.wear import why_worn
 from rota.workers.worker_processes import kill_session
 
 if TYPE_CHECKING:
@@ -37,6 +40,7 @@ if TYPE_CHECKING:
     from rota.sched.member.settings import Settings
     from rota.sched.model.attempts import End
     from rota.workers.attempt import Attempt
+    from rota.workers.process_metrics import ProcessMetrics
 
 log = logging.getLogger(__name__)
 
@@ -65,9 +69,16 @@ class CannotStart(RotaError):  # noqa: N818 - as above
 
 
 class Isolated:
-    """A pool of at most `settings.concurrency` processes. `prepare` is called first in each process, and has to be picklable."""
+    """A pool of at most `settings.concurrency` processes, plus the successors of worn ones.
 
-    def __init__(self, settings: Settings, prepare: Callable[[], None] | None = None) -> None:
+    prepare: is called first in each process, and has to be picklable.
+    metrics: receives the app's metrics from the processes.
+    """
+
+    def __init__(
+        self, settings: Settings, prepare: Callable[[], None] | None = None, metrics: ProcessMetrics | None = None
+    ) -> None:
+        self._metrics = metrics
         self._settings = settings
         self._prepare = prepare
         self._room = asyncio.Semaphore(settings.concurrency)
@@ -75,6 +86,8 @@ class Isolated:
         self._waiting: dict[asyncio.Future[_Child | BaseException], float] = {}
         """The attempts that wait for a process, oldest first, each with the monotonic time at which it began to wait."""
         self._starting: list[asyncio.Task[_Child]] = []
+        self._worn: list[_Child] = []
+        """The processes that wait for a successor, oldest first."""
         self._spare_cores = max(1, _cores() - 1)  # the worker and its running handlers need one, too
         self._backoff = Backoff(0.5, 30.0)
         self._ending: set[asyncio.Task[int | None]] = set()
@@ -94,6 +107,8 @@ class Isolated:
 
     async def _run_in(self, child: _Child, attempt: Attempt) -> dict[str, Any] | None:
         """Runs an attempt in the given process and returns its answer. None if the process died before the attempt began."""
+        child.runs += 1
+        self._check_wear(child)  # the successor can load the app during the last run
         try:
             async with asyncio.timeout(attempt.timeout):
                 end = await child.run(attempt)
@@ -110,10 +125,19 @@ class Isolated:
             raise
         child.used = True
         self._offer(child)
+        self._check_wear(child, end.get("memory", 0))
         return end
+
+    def _check_wear(self, child: _Child, memory: int = 0) -> None:
+        """Starts a successor if the process is worn."""
+        if not (child.replaced or child in self._worn) and (why := why_worn(self._settings, child.runs, memory)):
+            log.info("replacing %s: it %s", child, why)
+            self._worn.append(child)
+            self._grow()
 
     async def close(self) -> None:
         """Ends all processes. Call this only when no attempt is running."""
+        self._worn.clear()
         if self._starting:  # a process that has loaded the app can end by itself, and so run the end of the app's hooks
             await asyncio.wait(self._starting, timeout=CLOSE_SECONDS)
         while self._starting:
@@ -148,19 +172,18 @@ class Isolated:
             self._waiting.pop(turn, None)
             if turn.done():
                 self._offer(turn.result())
-            for start in self._starting[len(self._waiting) :]:
+            for start in self._starting[len(self._waiting) + len(self._worn) :]:
                 if not start.cancelling():
                     start.cancel()
             raise
         return turn.result()
 
     def _grow(self) -> None:
-        """Starts processes for the waiting attempts, as many as may start at this time."""
-        if not self._waiting:
-            return
-        waited = time.monotonic() - next(iter(self._waiting.values()))
+        """Starts processes for the waiting attempts and the worn processes, as many as may start at this time."""
+        now = time.monotonic()
+        waited = now - next(iter(self._waiting.values()), now)
         allowed = self._spare_cores << int(waited / DOUBLE_SECONDS)
-        while len(self._starting) < min(allowed, len(self._waiting)):
+        while len(self._starting) < min(allowed, len(self._waiting) + len(self._worn)):
             self._starting.append(asyncio.create_task(self._start()))
             self._starting[-1].add_done_callback(self._started)
 
@@ -169,12 +192,27 @@ class Isolated:
         if not start.cancelled():
             if (error := start.exception()) is None:
                 self._backoff.reset()
-            self._offer(error or start.result())
+            if self._worn:
+                self._replace(self._worn.pop(0), error or start.result())
+            else:
+                self._offer(error or start.result())
         self._grow()
+
+    def _replace(self, worn: _Child, successor: _Child | BaseException) -> None:
+        """Replaces a worn process. If the successor has failed to start, the next attempt of the worn process starts another."""
+        if isinstance(successor, BaseException):
+            log.warning("%s continues, because it has no successor: %s", worn, successor)
+            return
+        worn.replaced = True
+        if worn in self._idle:
+            self._retire(worn)
+        self._offer(successor)
 
     def _offer(self, found: _Child | BaseException) -> None:
         """Passes a free process, or the error of a start, to the attempt that has waited longest."""
-        if self._waiting:
+        if isinstance(found, _Child) and found.replaced:
+            self._dismiss(found)
+        elif self._waiting:
             turn = next(iter(self._waiting))
             del self._waiting[turn]
             turn.set_result(found)
@@ -188,7 +226,7 @@ class Isolated:
     async def _start(self) -> _Child:
         app = self._settings.app
         try:
-            child = _Child(self._settings, self._prepare)
+            child = _Child(self._settings, self._prepare, self._metrics)
         except OSError as error:  # for example, the host is out of memory
             raise CannotStart(f"no process for the handler: {error}") from error
         try:
@@ -209,6 +247,9 @@ class Isolated:
     def _retire(self, child: _Child) -> None:
         child.idle.cancel()
         self._idle.remove(child)
+        self._dismiss(child)
+
+    def _dismiss(self, child: _Child) -> None:
         child.leave()
         self._ended(child, _END_SECONDS)
 
@@ -217,6 +258,8 @@ class Isolated:
         return await asyncio.shield(self._ended(child, seconds))
 
     def _ended(self, child: _Child, seconds: float) -> asyncio.Task[int | None]:
+        if child in self._worn:
+            self._worn.remove(child)
         task = asyncio.create_task(child.end(seconds))
         self._ending.add(task)
         task.add_done_callback(self._ending.discard)
@@ -231,12 +274,18 @@ class _Child:
     """Whether the process has completed an attempt or has been idle, so that it may have died unnoticed."""
     begun = False
     """Whether the process has begun its current attempt."""
+    runs = 0
+    """The number of attempts that the process has been given."""
+    replaced = False
+    """Whether a successor has loaded the app."""
 
-    def __init__(self, settings: Settings, prepare: Callable[[], None] | None) -> None:
+    def __init__(
+        self, settings: Settings, prepare: Callable[[], None] | None, metrics: ProcessMetrics | None = None
+    ) -> None:
         self._connection, there = socket.socketpair()
-        with there:
+        with there, metrics.add_child() if metrics else contextlib.nullcontext() as reports:
             self._process = mp.get_context("spawn").Process(
-                target=live, args=(settings, there, prepare), name="handler"
+                target=live, args=(settings, there, prepare, reports), name="handler"
             )
             try:
                 _start_shielded(self._process)
@@ -248,6 +297,9 @@ class _Child:
         self._attempt: Attempt | None = None
         self._listening: asyncio.Task[None] | None = None
         self._answer: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
+
+    def __str__(self) -> str:
+        return f"process {self._pid} of isolated handlers"
 
     async def start(self) -> str | None:
         """Waits until the process has loaded the app. Returns the error if that failed. Raises EOFError if the process ends."""

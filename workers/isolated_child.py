@@ -41,11 +41,14 @@ from rota.workers.failure_log import release
 from rota.workers.forks import separate_forks
 from rota.workers.group_commit import end_alone
 from rota.workers.judge_attempt import judge
+from rota.workers.process_metrics import ProcessMetrics, of_app
+from rota.workers.wear import resident_memory
 from rota.workers.worker_processes import begin_as_child
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable
+    from multiprocessing.connection import Connection
 
     from rota.sched.handlers.app import App
     from rota.sched.member.settings import Settings
@@ -64,8 +67,13 @@ def order(attempt: Attempt) -> bytes:
     return pickle.dumps((attempt.handler.name, values))
 
 
-def live(settings: Settings, connection: socket.socket, prepare: Callable[[], None] | None) -> None:
-    """The main function of the process. It calls `prepare` first, which sets up logging like in the worker."""
+def live(
+    settings: Settings, connection: socket.socket, prepare: Callable[[], None] | None, metrics: Connection | None
+) -> None:
+    """The main function of the process. It calls `prepare` first, which sets up logging like in the worker.
+
+    metrics: the pipe for the app's metrics. None if the worker serves no metrics.
+    """
     os.setsid()
     begin_as_child()
     faulthandler.enable()
@@ -79,7 +87,7 @@ def live(settings: Settings, connection: socket.socket, prepare: Callable[[], No
         sys.stdout.reconfigure(line_buffering=True)  # a killed process does not flush its output
     if prepare is not None:
         prepare()
-    _Child(settings, connection).run()
+    _Child(settings, connection).run(metrics)
 
 
 def _leave_to_worker(*_: object) -> None:
@@ -115,12 +123,14 @@ class _Child:
         self._pools = Pools(self._store, 1)
         self._trust = Trust(math.inf)  # the worker watches the lease, and kills this process when it expires
         self._trust.renewed(0.0)
+        self._metrics = ProcessMetrics(of_app)
         self._loop = asyncio.Runner()
         """Runs async handlers and the hooks of the worker."""
 
-    def run(self) -> None:
+    def run(self, metrics: Connection | None) -> None:
         """Runs attempts until the worker closes the connection."""
         stack = AsyncExitStack()
+        stack.callback(self._metrics.report)
         stack.push_async_callback(self._pools.close)
         with self._loop:
             try:
@@ -131,6 +141,8 @@ class _Child:
                 self._send({"failed": f"{type(error).__name__}: {error}"})
                 return
             enable_own_loggers()
+            if metrics is not None:
+                self._metrics.report_to(metrics)
             self._send({"ready": True})
             self._serve(app, Origin(variables, lambda _, coroutine: event_loop.run_in(self._loop, coroutine)))
             event_loop.run_in(self._loop, stack.aclose(), variables)
@@ -143,7 +155,9 @@ class _Child:
                 return
             if name in app.handlers:
                 self._send({"begun": True})
-                self._send({"end": self._execute(_Reporting(handler=app.handlers[name], **fields), origin)[2:]})
+                end = self._execute(_Reporting(handler=app.handlers[name], **fields), origin)
+                self._send({"end": end[2:], "memory": resident_memory() if self._settings.max_memory else 0})
+                self._metrics.report_if_cheap()  # the next attempt may get this process killed
             else:
                 self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
 

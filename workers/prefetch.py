@@ -63,6 +63,8 @@ class Prefetch:
         self.least = self.settings.prefetch or max(16, 2 * self.settings.concurrency)
         self._current: dict[str, int] = {}
         """The current prefetch of each consumed queue."""
+        self.consuming = False
+        """Whether it has started to consume all queues."""
         self._begun: Counter[str] = Counter()
         self._then = time.monotonic()
 
@@ -86,12 +88,14 @@ class Prefetch:
         for queue in self.queues:
             self._current[queue] = self.least
             await self.consumer.consume(work_queue(queue), self.least, self.pipeline.receive)
+        self.consuming = True
 
     async def _stop(self) -> None:
         """Stops consuming and returns all waiting messages, so that other workers can run them."""
         if self._current or self.pipeline.waiting:
             log.warning("the lease has expired: returning %s messages", self.pipeline.waiting)
             self._current.clear()
+            self.consuming = False
             await self.consumer.cancel()
             self.pipeline.upkeep.return_waiting()
 

@@ -1,6 +1,7 @@
 """The worker process.
 
-It joins as a member, runs handlers, drains and leaves. If it is declared dead, it joins again under a new id.
+It joins as a member, runs handlers, drains and leaves. If it is declared dead, it joins again under a new id. If its parent has
+replaced it, it retires: it takes no more runs, and leaves after the last one has ended.
 
 It has one asyncio loop, a heartbeat thread, and threads for handlers. Three connections to the store serve begins, ends and
 heartbeats, and handlers use additional ones. `pipeline.py` describes how a run passes through the worker.
@@ -46,9 +47,12 @@ from rota.workers.context import RunContext
 from rota.workers.executor import PATIENCE, Executor
 from rota.workers.forks import separate_forks
 from rota.workers.isolated import Isolated, until
+from rota.workers.parent_link import State
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
+from rota.workers.process_metrics import ProcessMetrics, of_app
 from rota.workers.undo_losses import pardon
+from rota.workers.wear import resident_memory, why_worn
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
@@ -58,20 +62,24 @@ if TYPE_CHECKING:
     from rota.sched.member.settings import Settings
     from rota.sched.model.attempts import Begun
     from rota.sched.store.protocol import AsyncLink
+    from rota.workers.parent_link import ParentLink
 
 log = logging.getLogger(__name__)
 
 
-def run_worker(settings: Settings, app: App, prepare: Callable[[], None] | None = None) -> int:
+def run_worker(
+    settings: Settings, app: App, prepare: Callable[[], None] | None = None, parent: ParentLink | None = None
+) -> int:
     """Runs a worker until SIGTERM or SIGINT, then drains it. Returns the exit code.
 
     prepare: is called first in each process of an isolated handler. It has to be picklable.
+    parent: the link to the process that serves this worker's metrics, and replaces it at its limits.
 
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
     another store. Later, the worker waits until both are usable again.
     """
     default.use_store(settings.store)
-    worker = Worker(settings, app, prepare)
+    worker = Worker(settings, app, prepare, parent)
     gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:
         try:
@@ -112,10 +120,12 @@ def served_queues(app: App, chosen: Collection[str]) -> list[str]:
 class Worker:
     """The worker process."""
 
-    def __init__(self, settings: Settings, app: App, prepare: Callable[[], None] | None = None) -> None:
+    def __init__(
+        self, settings: Settings, app: App, prepare: Callable[[], None] | None = None, parent: ParentLink | None = None
+    ) -> None:
         self._settings = settings
         self._app = app.load()
-        self._isolated = Isolated(settings, prepare)
+        self._parent = parent
         self._queues = served_queues(app, settings.queues)
         self._store = open_store(settings.store)
         if any("on_dead" in row.options for row in self._handler_rows()) and not getattr(
@@ -128,8 +138,8 @@ class Worker:
         self._end_link = self._store.async_link("worker finish")
         self._pools = Pools(self._store, settings.concurrency)
         self._stats = Stats()
-        if settings.metrics:
-            monitor.serve(settings.metrics, self._stats, "worker")
+        self._metrics = self._open_metrics() if settings.metrics else None
+        self._isolated = Isolated(settings, prepare, self._metrics)
         broker = open_broker(settings.broker, settings.namespace)
         self._publisher = broker.publisher("rota worker publish")
         self._consumer = broker.consumer("rota worker consume", self._broker_up)
@@ -139,14 +149,33 @@ class Worker:
         self._limited = any(handler.limit for handler in app.handlers.values())
         self._clashes: set[str] = set()
         """The clashes of names that this worker has logged."""
+        self._retiring = asyncio.Event()
+        self._finished = False
+        self._prefetch: Prefetch | None = None
+        """The consumer of the queues, while this worker takes runs."""
+        self._earlier_runs = 0
+        """The runs that this process has executed before the current `_prefetch`."""
         self._code = 0
         self.abandoned = False
         """Whether handlers are still running that cannot be stopped."""
 
+    def _open_metrics(self) -> ProcessMetrics:
+        metrics = ProcessMetrics(monitor.Collector(self._stats, "worker").collect, of_app)
+        if self._parent is not None and self._parent.metrics is not None:
+            metrics.report_to(self._parent.metrics)
+        else:
+            monitor.open_port(self._settings.metrics, metrics, partial(monitor.health, self._stats))
+        return metrics
+
     async def run(self, stop: asyncio.Event) -> int:
         """Runs one membership after the other, until `stop` is set. Returns the exit code."""
         separate_forks()
+        if self._parent is not None and (self._settings.metrics or self._settings.replaces_processes):
+            loop = asyncio.get_running_loop()
+            self._parent.report(self._state, lambda: loop.call_soon_threadsafe(self._retiring.set))
         async with AsyncExitStack() as stack:
+            if self._metrics is not None:
+                stack.callback(self._metrics.report)
             await enter(stack, self._app.worker_hooks)
             enable_own_loggers()
             try:
@@ -154,6 +183,20 @@ class Worker:
             finally:
                 await self._isolated.close()
         return self._code
+
+    def _state(self) -> State:
+        """Returns the state for the parent. Another thread calls this."""
+        runs, prefetch, settings = self._earlier_runs, self._prefetch, self._settings
+        if prefetch is not None:
+            runs += prefetch.pipeline.executor.runs
+            if settings.metrics:  # or a successor would not be ready until its first heartbeat
+                self._figures(prefetch.trust, prefetch.pipeline)
+        return State(
+            serving=prefetch is not None and prefetch.consuming and self._consumer.up,
+            worn=why_worn(settings, runs, resident_memory() if settings.max_memory else 0),
+            finished=self._finished,
+            health=monitor.health(self._stats) if settings.metrics else {},
+        )
 
     async def _run(self, stop: asyncio.Event) -> None:
         identity = await self._begin_link.run(self._store.identity())  # fails at once if the store is not usable
@@ -260,7 +303,7 @@ class Worker:
                 stop.wait(),
                 heart.lost.wait(),
                 asyncio.wait([beginning, ending], return_when=asyncio.FIRST_COMPLETED),
-                Prefetch(self._consumer, pipeline, trust, self._queues, settings).run(),
+                self._take_runs(pipeline, stop),
                 self._compare_often(pipeline),
                 self._watch_handlers(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
@@ -289,6 +332,26 @@ class Worker:
         for half in (beginning, ending):
             if not half.cancelled():
                 half.result()  # raises the error that ended it
+
+    async def _take_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
+        """Consumes the queues until this worker retires. Then waits for its runs, however long they take, and sets `stop`."""
+        if not self._retiring.is_set():
+            self._prefetch = Prefetch(self._consumer, pipeline, pipeline.trust, self._queues, self._settings)
+            try:
+                await until_first(self._prefetch.run(), self._retiring.wait())
+            finally:
+                self._prefetch = None
+                self._earlier_runs += pipeline.executor.runs
+        pipeline.open = False
+        await self._consumer.cancel()
+        log.info("worker %s retires: %s running", pipeline.member, len(pipeline.running))
+        while not pipeline.idle:
+            pipeline.upkeep.return_waiting()
+            if pipeline.full(0.5):  # long runs have all threads
+                pipeline.return_unstarted()
+            await asyncio.sleep(0.1)
+        self._finished = True
+        stop.set()
 
     async def _pardon(self) -> None:
         """Tells the store which runs were lost only for want of a connection. After an outage, the next join tries again."""

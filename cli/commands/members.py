@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rota.sched.member.settings import Settings
+    from rota.workers.parent_link import ParentLink
 
 MEMBER = {
     **STORE,
@@ -77,10 +78,13 @@ def scheduler(**options: Any) -> None:
 @command(
     "rota worker billing:app",
     "rota worker billing:app --queue mail --concurrency 50 --processes 2",
+    "rota worker billing:app --max-memory 500MB",
     options={
         **MEMBER,
         "concurrency": text("The most runs at a time in each process. Default: 16.", "N"),
         "processes": text("The number of processes. Default: 1.", "N"),
+        "max_runs": text("Replace a process after this many runs. Default: never.", "N"),
+        "max_memory": text("Replace a process that uses more memory, such as 500MB. Default: never.", "SIZE"),
         "prefetch": text(
             "The messages to hold for each queue. By default, this follows the rate at which runs start.", "N"
         ),
@@ -105,17 +109,17 @@ def worker(
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
     loaded = _load(settings)
-    if settings.processes > 1:
+    if settings.processes > 1 or settings.replaces_processes:
         raise typer.Exit(run_children(settings, partial(work, prepare)))
     raise typer.Exit(run_worker(settings, loaded, prepare))
 
 
-def work(prepare: Callable[[], None], settings: Settings) -> int:
-    """Runs one of several worker processes. `prepare` is called first, there and in each process of an isolated handler."""
+def work(prepare: Callable[[], None], settings: Settings, parent: ParentLink) -> int:
+    """Runs a worker process under a parent. `prepare` is called first, there and in each process of an isolated handler."""
     from rota.workers.service import run_worker  # noqa: PLC0415
 
     prepare()
-    return run_worker(settings, _load(settings), prepare)
+    return run_worker(settings, _load(settings), prepare, parent)
 
 
 def _start(*needed: str, **options: Any) -> Settings:

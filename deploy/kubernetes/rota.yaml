@@ -53,7 +53,8 @@ spec:
           ports: [{name: metrics, containerPort: 9464}]
           livenessProbe: {httpGet: {path: /live, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
-          # A worker needs 128 MiB, plus the memory of your handlers.
+          # A worker needs 128 MiB, plus the memory of your handlers. If they leak, set ROTA_MAX_MEMORY to about a third of
+          # the limit: the pod also needs room for the parent and the new process.
           resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 1Gi}}
 ---
 apiVersion: apps/v1

@@ -21,7 +21,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.model.metrics import upper
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from rota.sched.member.stats import Stats
     from rota.sched.model.states import MemberKind
@@ -72,11 +72,11 @@ class Collector:
             family = HistogramMetricFamily(f"rota_{name}_seconds", text, labels=["kind"])
             family.add_metric([self._kind], *_histogram(lags[name]))
             yield family
-        running = GaugeMetricFamily("rota_running", "Runs that this process executes", labels=["kind"])
+        running = GaugeMetricFamily("rota_running", "Runs that this member executes", labels=["kind"])
         running.add_metric([self._kind], figures.get("running", 0))
         yield running
         problems = GaugeMetricFamily(
-            "rota_member_degraded", "Problems of this process (see rota status)", labels=["kind", "problem"]
+            "rota_member_degraded", "Problems of this member (see rota status)", labels=["kind", "problem"]
         )
         for problem in figures.get("degraded", ()):
             problems.add_metric([self._kind, problem], 1)
@@ -106,14 +106,24 @@ def health(stats: Stats) -> dict[str, str]:
 
 
 def serve(address: str, stats: Stats, kind: MemberKind) -> ThreadingHTTPServer:
-    """Serves metrics and health at HOST:PORT, or at the next free port. Raises UsageError if that is not possible."""
+    """Serves the metrics and the health of a member that has only one process."""
+    return open_port(address, Collector(stats, kind), lambda: health(stats))
+
+
+def open_port(address: str, collector: Any, problems: Callable[[], Mapping[str, str]]) -> ThreadingHTTPServer:
+    """Serves metrics and health at HOST:PORT, or at the next free port. Raises UsageError if that is not possible.
+
+    collector: a collector of prometheus_client. With None, the port has no metrics.
+    problems: returns the current problems, as `health` does.
+    """
     try:
         from prometheus_client import CollectorRegistry  # noqa: PLC0415 - an extra
         from prometheus_client.exposition import choose_encoder  # noqa: PLC0415
     except ModuleNotFoundError as error:
         raise extras.missing("ROTA_METRICS", "metrics") from error
     registry = CollectorRegistry()
-    registry.register(Collector(stats, kind))
+    if collector is not None:
+        registry.register(collector)
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -124,7 +134,7 @@ def serve(address: str, stats: Stats, kind: MemberKind) -> ThreadingHTTPServer:
                 body = encode(registry)
             elif path not in {"/live", "/ready"}:
                 status, body = 404, b"use /metrics, /live or /ready\n"
-            elif why := health(stats).get(path):
+            elif why := problems().get(path):
                 status, body = 503, f"{why}\n".encode()
             self.send_response(status)
             self.send_header("Content-Type", kind)
@@ -137,7 +147,8 @@ def serve(address: str, stats: Stats, kind: MemberKind) -> ThreadingHTTPServer:
 
     server = _listen(address, Handler)
     server.daemon_threads = True
-    log.info("metrics and health are at http://%s:%s/", *server.server_address[:2])
+    what = "health is also" if collector is None else "metrics and health are"
+    log.info("%s at http://%s:%s/", what, *server.server_address[:2])
     threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
     return server
 

@@ -28,11 +28,15 @@ _SHORTEST = {
 _NUMBERS = {
     "concurrency": (1, 10_000),
     "processes": (1, 256),
+    "max_runs": (0, 1_000_000_000),
     "prefetch": (0, 65_535),
     "batch": (1, 10_000),
     "bundle": (0, 500),
     "confirm_window": (1, 100_000),
 }
+_SIZE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])(i?))?b?", re.ASCII | re.IGNORECASE)
+_LEAST_MEMORY = 10_000_000
+"""No Python process is smaller. A lower limit is a number that lacks its unit."""
 _NAMESPACE = re.compile(r"[A-Za-z0-9_-]{1,30}", re.ASCII)
 _TAKEN = ("q", "delay")
 """Names that would clash with other queues. For example, `rota.q.dead` is already the work queue `dead`."""
@@ -65,6 +69,10 @@ class Settings:
     """Runs that each worker process executes at the same time."""
     processes: int = 1
     """Processes that `rota worker` starts."""
+    max_runs: int = 0
+    """A new process replaces a worker process or an isolated process that has begun this many runs. 0 means never."""
+    max_memory: int = 0
+    """A new process replaces a worker process or an isolated process that uses more memory, such as `500MB` or `2GiB`. 0 means never."""
     queues: tuple[str, ...] = ()
     """Queues that a worker serves, separated by commas. By default, the queues that its handlers declare."""
     prefetch: int = 0
@@ -113,6 +121,7 @@ class Settings:
                 )
         for name, (low, high) in _NUMBERS.items():
             object.__setattr__(self, name, _number(name, getattr(self, name), low, high))
+        object.__setattr__(self, "max_memory", _memory(self.max_memory))
         for name in ("web_operators", "web_names"):
             object.__setattr__(self, name, _names(getattr(self, name)))
         object.__setattr__(self, "queues", _queues(self.queues))
@@ -133,6 +142,11 @@ class Settings:
         The rest is a reserve, because returning a delivery can be delayed.
         """
         return self.ack_timeout / 3
+
+    @property
+    def replaces_processes(self) -> bool:
+        """Whether a worker replaces its processes at a limit."""
+        return bool(self.max_runs or self.max_memory)
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str], **overrides: Any) -> Settings:
@@ -218,6 +232,18 @@ def _check_namespace(name: str) -> None:
         raise UsageError(
             f"ROTA_NAMESPACE is {quoted(name)}: use 1 to 30 of A-Z a-z 0-9 _ and -, but not {' or '.join(_TAKEN)}"
         )
+
+
+def _memory(value: object) -> int:
+    """Returns a size such as `500MB` or `2GiB` in bytes."""
+    if match := _SIZE.fullmatch(str(value).strip()):
+        number, prefix, binary = match.groups()
+        size = float(number) * (1024 if binary else 1000) ** " kmgt".index((prefix or " ").lower())
+        if size == 0 or size >= _LEAST_MEMORY:
+            return int(size)
+    raise UsageError(
+        f"ROTA_MAX_MEMORY is {quoted(value)}: give 10MB or more with a unit, such as 500MB or 2GiB, or 0 for no limit"
+    )
 
 
 def _number(name: str, value: object, low: int, high: int) -> int:

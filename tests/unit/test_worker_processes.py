@@ -1,14 +1,35 @@
-"""The replacement of worker processes that have ended."""
+"""The replacement of worker processes that have ended or are worn."""
 
 from types import SimpleNamespace
 
+import pytest
 from rota.workers import worker_processes
+from rota.workers.parent_link import State
+from rota.workers.worker_processes import MOST_RETIRED
 
 
-def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_healthy_time(monkeypatch):
-    clock = SimpleNamespace(now=0.0)
-    monkeypatch.setattr(worker_processes, "time", SimpleNamespace(monotonic=lambda: clock.now))
-    place = worker_processes._Place(lambda: SimpleNamespace(pid=1, exitcode=None), healthy=15.0)
+class Process:
+    pid, exitcode, state, retires = 1, None, State(), False
+
+    def __init__(self):
+        self.began = worker_processes.time.monotonic()
+
+    def poll(self):
+        pass
+
+    def retire(self):
+        self.retires = True
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    found = SimpleNamespace(now=0.0)
+    monkeypatch.setattr(worker_processes, "time", SimpleNamespace(monotonic=lambda: found.now))
+    return found
+
+
+def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_healthy_time(clock):
+    place = worker_processes._Place(Process, healthy=15.0)
 
     def pause_after(life):
         clock.now += life
@@ -23,3 +44,54 @@ def test_the_pause_grows_while_processes_end_early_and_starts_again_after_a_heal
 
     assert [pause_after(1.0) for _ in range(8)][-1] >= 15.0
     assert pause_after(16.0) <= 0.5
+
+
+def worn_place():
+    place = worker_processes._Place(Process, healthy=15.0)
+    place.process.state = State(serving=True, worn="is worn")
+    place.tend()
+    return place
+
+
+def test_a_worn_process_retires_only_when_its_successor_serves():
+    place = worn_place()
+    old, new = place.living()
+    place.tend()
+    assert not old.retires
+    new.state = State(serving=True)
+    place.tend()
+    assert (old.retires, place.living()) == (True, [new, old])
+
+
+def test_a_worn_process_continues_while_its_successors_fail(clock):
+    place = worn_place()
+    old, new = place.living()
+    new.exitcode = 3
+    place.tend()
+    place.tend()
+    assert place.living() == [old]
+    clock.now += 1
+    place.tend()
+    assert (old.retires, len(place.living())) == (False, 2)
+
+
+def test_a_successor_takes_the_place_of_a_worn_process_that_dies():
+    place = worn_place()
+    old, new = place.living()
+    old.exitcode = -9
+    place.tend()
+    place.tend()
+    assert place.living() == [new]
+
+
+def test_retired_processes_do_not_pile_up(caplog):
+    place = worn_place()
+    for _ in range(50):
+        for each in place.living():
+            each.state = State(serving=True, worn="is worn")
+        place.tend()
+    assert (len(place.living()), place.process.retires) == (1 + MOST_RETIRED, False)
+    assert caplog.text.count("raise the limit") == 1
+    place.retired[0].exitcode = 0
+    place.tend()
+    assert place.successor is not None

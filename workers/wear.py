@@ -1,0 +1,33 @@
+"""Decides when a process is worn: it has reached `--max-runs` or `--max-memory`, and a new process should replace it."""
+
+from __future__ import annotations
+
+import resource
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from rota.sched.member.settings import Settings
+
+_STATM = Path("/proc/self/statm")
+
+
+def resident_memory() -> int:
+    """Returns the memory that this process uses, in bytes. Without /proc, as on macOS, returns the most that it has used."""
+    try:
+        return int(_STATM.read_bytes().split()[1]) * resource.getpagesize()
+    except OSError:
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
+
+
+def why_worn(settings: Settings, runs: int, memory: int) -> str | None:
+    """Returns why a process that has begun `runs` runs and uses `memory` bytes is worn, or None.
+
+    A process without runs is never worn, because the next one would use the same memory.
+    """
+    if runs and 0 < settings.max_memory < memory:
+        return f"uses {memory / 1e6:.0f} MB, and ROTA_MAX_MEMORY is {settings.max_memory / 1e6:.0f} MB"
+    if 0 < settings.max_runs <= runs:
+        return f"has begun {runs} runs, and ROTA_MAX_RUNS is {settings.max_runs}"
+    return None
