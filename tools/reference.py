@@ -188,6 +188,7 @@ VALUES = (
     rota.CauseRow,
     rota.DayRow,
     rota.StatusView,
+    rota.Event,
 )
 """Classes that users read and do not create."""
 SECTIONS: dict[str, tuple[Any, ...]] = {
@@ -196,10 +197,11 @@ SECTIONS: dict[str, tuple[Any, ...]] = {
     "End an attempt": (rota.NoRetry, rota.RetryAfter, rota.Snooze, rota.Cancel),
     "Set the time": (rota.at, rota.after, rota.cron, rota.every, Schedule),
     "Submit and manage jobs": (rota.Call, rota.Client, rota.AsyncClient, rota.Submission),
+    "Use only RabbitMQ": (rota.BrokerClient,),
     "Results": VALUES[1:],
     "Errors": ERRORS,
 }
-BARE = (Handler, rota.Context, rota.Client, rota.AsyncClient)
+BARE = (Handler, rota.Context, rota.Client, rota.AsyncClient, rota.BrokerClient)
 """Classes whose constructor users do not call."""
 OPTIONS = {
     each.__name__: each

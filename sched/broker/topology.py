@@ -218,6 +218,11 @@ def work_topology(queue: str) -> Topology:
     )
 
 
+def event_queue(name: str) -> Queue:
+    """The queue in which events wait for the readers of a name. Raises UsageError for an invalid name."""
+    return Queue(f"{EVENTS}.reader.{check_name(name, 'name')}", _quorum())
+
+
 EXCHANGES = frozenset(thing.name for thing in shared_topology() if isinstance(thing, Exchange)) | {""}
 """The exchanges to which Rota publishes.
 

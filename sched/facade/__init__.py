@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from rota.sched.base.version import __version__ as __version__
     from rota.sched.client.client import AsyncClient as AsyncClient
     from rota.sched.client.client import Client as Client
+    from rota.sched.gateway.client import BrokerClient as BrokerClient
+    from rota.sched.gateway.client_events import Event as Event
     from rota.sched.handlers.app import App as App
     from rota.sched.handlers.context import Context as Context
     from rota.sched.handlers.context import RunFilter as RunFilter
@@ -75,6 +77,8 @@ _HOMES = {
     "base.errors": "Conflict NotFound NotMigrated Refused ResultLost RotaError RunFailed Superseded TimedOut Unreachable UsageError",
     "base.version": "__version__",
     "client.client": "AsyncClient Client",
+    "gateway.client": "BrokerClient",
+    "gateway.client_events": "Event",
     "handlers.app": "App",
     "handlers.context": "Context RunFilter current_run",
     "handlers.exceptions": "Cancel NoRetry RetryAfter Snooze",

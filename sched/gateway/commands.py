@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
+import re
+import uuid
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -58,12 +61,16 @@ SERVER_NAMED = "amq.gen-"
 
 
 class SubmitCommand(NamedTuple):
-    """A `job.submit` command. `scope` separates the keys of different senders. `user` is "" if the message does not name one."""
+    """A `job.submit` command. `scope` separates the keys of different senders. `user` is "" if the message does not name one.
+
+    job_id: the id of the job, if its key does not tell a copy of the message from a new submit.
+    """
 
     submission: Submission
     scope: str
     user: str
     trace: str | None = None
+    job_id: str | None = None
 
 
 Command = SubmitCommand | Callable[["Store"], "Plan[dict[str, Any]]"]
@@ -129,6 +136,7 @@ def _no_constant(name: str) -> None:
 
 def _read_submit(body: dict[str, Any], delivery: Delivery, user: str) -> SubmitCommand:
     options: Any = {name: body[name] for name in Options.__optional_keys__ if name in body}
+    job_id = None if body.get("on_conflict", "refuse") == "refuse" else _job_id(body, delivery, user)
     if body.get("key") is None and body.get("name") is None:  # a name makes the submit idempotent as well
         options["key"] = delivery.properties.message_id
         if not options["key"]:
@@ -136,7 +144,26 @@ def _read_submit(body: dict[str, Any], delivery: Delivery, user: str) -> SubmitC
     call = Call(body["handler"], body.get("args") or {})
     submission = Submission(call, when_from_json(body.get("when")), **options)
     trace = checked((delivery.properties.headers or {}).get("traceparent"))
-    return SubmitCommand(submission, _scope(delivery, user), user, trace)
+    return SubmitCommand(submission, _scope(delivery, user), user, trace, job_id)
+
+
+def _job_id(body: dict[str, Any], delivery: Delivery, user: str) -> str:
+    """The id of a job that keeps or replaces others. It is the same for each copy of the message, and no sender can choose it."""
+    mode, message_id = body["on_conflict"], delivery.properties.message_id
+    if mode == "replace" and not user:
+        raise Refused(
+            "on_conflict=replace cancels a job, so it needs the user_id property: set it to your RabbitMQ user"
+        )
+    if not (message_id and body.get("key")):
+        raise UsageError(
+            f"on_conflict={mode} needs a key in the body, and a message_id that is new for each submit: without that, a "
+            "repeated message would run the job again"
+        )
+    message = json.dumps([_scope(delivery, user), str(message_id), body], sort_keys=True)
+    digits = hashlib.sha256(message.encode()).hexdigest()
+    # Ids that begin with the time stay close together in the store's indexes.
+    start = message_id[:13] if re.match("[0-9a-f]{8}-[0-9a-f]{4}-7", str(message_id)) else digits[-12:]
+    return str(uuid.UUID(f"{start}7{digits[:3]}8{digits[3:18]}"))
 
 
 def _scope(delivery: Delivery, user: str) -> str:
@@ -214,7 +241,8 @@ def job_of(command: SubmitCommand, known: Mapping[str, HandlerRow]) -> NewJob:
     check_args(row.schema, call.args, row.name)
     call = Call(row.name, call.args, row.queue)
     with following(command.trace):
-        return new_job(call, submission.when, scope=command.scope, submitter=command.user, **submission.options)
+        job = new_job(call, submission.when, scope=command.scope, submitter=command.user, **submission.options)
+    return job if command.job_id is None else job._replace(id=command.job_id)
 
 
 # Answers.

@@ -96,7 +96,9 @@ class Ingest(Inbox):
         if not jobs:
             return
         new, submit = [job for _, job in jobs], self._store.submit
-        answers = await self.patiently(submit(new), jobs[0][0], again=submit(new, repeated=True))
+        # With keep and replace, only the job's id shows that a copy of the message came before.
+        first = submit(new, repeated=any(job.on_conflict != "refuse" for job in new))
+        answers = await self.patiently(first, jobs[0][0], again=submit(new, repeated=True))
         for (delivery, _), answer in zip(jobs, answers, strict=True):
             if isinstance(answer, Refused):
                 self._refuse(delivery, answer)

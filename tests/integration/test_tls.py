@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import subprocess
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import psycopg
 import pytest
+from rota import BrokerClient, Call, Unreachable
 from servers import process
 from servers.management import Management
 
@@ -103,6 +105,11 @@ def servers(make_postgres, make_rabbitmq, certificates) -> Servers:
     )
 
 
+async def submit_over(url):
+    async with BrokerClient.open(url, timeout=BOUND) as client:
+        await client.submit(Call("noop", {}))
+
+
 def test_all_connections_of_members_work_with_tls_and_others_are_refused(servers, tmp_path):
     with fleet_on(servers.store, servers.broker, tmp_path) as fleet:
         for kind in ("scheduler", "worker"):  # the certificate must name the role
@@ -119,6 +126,17 @@ def test_all_connections_of_members_work_with_tls_and_others_are_refused(servers
         }
         assert names >= {f"rota {each}" for each in ("scheduler", "listen", "heartbeat", "worker begin", "handlers")}
         fleet.until("two connections of each member to RabbitMQ", lambda: servers.connections() == ["true"] * 4)
+
+        by_address = servers.broker.replace("localhost", "127.0.0.1")
+        for url in (
+            servers.broker,
+            f"{by_address}&server_name_indication=localhost",
+            f"{by_address}&verify=verify_none",
+        ):
+            asyncio.run(submit_over(url))
+        for url in (by_address, servers.broker.replace("ca.pem", "other-ca.pem")):
+            with pytest.raises(Unreachable, match=r"is not trusted.*was not stored"):
+                asyncio.run(submit_over(url))
 
         right = dict(fleet.env)
         for wrong in (("localhost", "127.0.0.1"), ("ca.pem", "other-ca.pem")):

@@ -25,6 +25,7 @@ HEAVY = {
         ("rota", set()),
         ("rota.sched.handlers.app", set()),
         ("rota.sched.client.client", set()),
+        ("rota.sched.gateway.client", {"aio_pika", "pika"}),
         ("rota.cli.main", {"typer"}),
         ("rota.workers.service", set()),
         ("rota.sched.scheduler.service", set()),

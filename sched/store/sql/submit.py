@@ -48,6 +48,9 @@ class Submits(Base):
 
     def _take_key(self, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
         """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
+        sent = [] if job.submitter is None else [(job.submitter, job.handler, job.queue, job.tenant)]
+        if sent and (refused := (yield from self.unsubmittable(sent))):  # before it replaces anything
+            return refused[0]
         while True:
             taken = yield from take_over(gap_locks.LatestKeys(self) if borrowed else self, job, repeated=repeated)
             if isinstance(taken, JobRef):

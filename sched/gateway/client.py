@@ -1,0 +1,269 @@
+"""`BrokerClient`, for services that may reach RabbitMQ but not the store."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from rota.sched.base.arguments import check_text
+from rota.sched.base.errors import Refused, RotaError, Unreachable, UsageError
+from rota.sched.base.urls import parse_broker
+from rota.sched.broker.messages import Outgoing, Publish
+from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Session
+from rota.sched.broker.topology import COMMAND_QUEUE, SUBMIT
+from rota.sched.gateway import client_requests
+from rota.sched.gateway.client_events import Events, Selection
+from rota.sched.member.lifecycle import Backoff
+from rota.sched.member.settings import Settings
+from rota.sched.model.edits import Cancelled
+from rota.sched.model.job import JobRef
+from rota.sched.model.policy import positive
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from typing import Self, Unpack
+
+    from rota.sched.base.urls import BrokerAddress
+    from rota.sched.gateway.client_requests import Request
+    from rota.sched.model.job import Call
+    from rota.sched.model.policy import Duration
+    from rota.sched.model.request import Options
+    from rota.sched.timing.schedule import When
+
+TIMEOUT = 30.0
+_VARIABLES = ("ROTA_BROKER", "ROTA_BROKER_PASSWORD", "ROTA_NAMESPACE")
+
+
+class BrokerClient:
+    """An asyncio client that needs only RabbitMQ. It submits and cancels jobs, and follows events. `BrokerClient.open` creates one.
+
+    Tasks can share a client, but it belongs to one event loop at a time. If the connection breaks, the client opens another and sends
+    its requests again, which never stores a job twice.
+    """
+
+    def __init__(self, address: BrokerAddress, app_id: str | None = None, timeout: Duration = TIMEOUT) -> None:
+        if app_id is not None:
+            check_text(app_id, "app_id", 60)  # 255 bytes at most
+        self._address = address
+        self._app_id = app_id
+        self._timeout = positive(timeout, "timeout") or TIMEOUT
+        self._backoff = Backoff(0.05, 1.0)
+        self._dialer: Dialer | None = None
+        self._home: tuple[int, asyncio.AbstractEventLoop] | None = None
+        self._subscriptions: WeakSet[Events] = WeakSet()
+
+    @classmethod
+    def open(
+        cls,
+        broker_url: str | None = None,
+        *,
+        namespace: str | None = None,
+        app_id: str | None = None,
+        timeout: Duration = TIMEOUT,
+    ) -> Self:
+        """Creates a client for a broker. It connects with its first request.
+
+        Args:
+            broker_url: the URL of RabbitMQ. Default: ROTA_BROKER. A URL that names only a user gets ROTA_BROKER_PASSWORD.
+            namespace: the namespace of the store. Default: ROTA_NAMESPACE.
+            app_id: the name of your application. Each RabbitMQ user has its own keys, and so has each application of a user.
+            timeout: the time after which a request without an answer raises Unreachable. Until then, the client tries to connect.
+
+        Raises:
+            UsageError: the URL or the namespace is invalid.
+        """
+        variables = {name: os.environ.get(name, "") for name in _VARIABLES}
+        for name, value in (("broker_url", broker_url), ("namespace", namespace)):
+            if not isinstance(value, str | None):
+                raise UsageError(f"{name} is a {type(value).__name__}: give text")
+        settings = Settings.from_env(variables, broker=broker_url, namespace=namespace)
+        if not settings.broker:
+            raise UsageError("no broker: set ROTA_BROKER or give a URL, for example amqp://shop:secret@127.0.0.1:5672/")
+        return cls(parse_broker(settings.broker, settings.namespace), app_id, timeout)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes the connections. Waiting requests raise Unreachable, and loops over events end. The next request connects again."""
+        dialer, self._dialer = self._own_dialer(), None
+        await asyncio.gather(dialer.close(), *(each.close() for each in self._subscriptions))
+
+    async def submit(self, call: Call, when: When = Once(), **options: Unpack[Options]) -> JobRef:  # noqa: B008 - immutable
+        """Submits a job and returns a reference to it. Once this returns, a scheduler has stored the job.
+
+        Args:
+            call: the handler and its arguments, from `handler.call(...)`. Without the handler's code, write
+                `Call("send_invoice", {"invoice_id": 7})`.
+            when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
+            options: as for `Client.submit`, except `connection`.
+
+        Raises:
+            UsageError: an argument is invalid, or does not fit the handler.
+            NotFound: no worker has announced the handler or the queue.
+            Conflict: the key or name belongs to another request.
+            Refused: the user lacks a permission in RabbitMQ, or a right in Rota.
+            Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be stored, now or later. The
+                message says how to submit it again safely.
+        """
+        request = client_requests.submit(call, when, options)
+        answer = await self._send(request)
+        # Without a key or a name, a duplicate can only be an earlier copy of this request.
+        duplicate = answer["duplicate"] and bool(request.body.keys() & {"key", "name"})
+        return JobRef(answer["job_id"], duplicate, answer.get("cancelled")).typed(call.returns)
+
+    async def cancel(self, target: str, *, running: bool = False, reason: str | None = None) -> Cancelled:
+        """Cancels a job and its runs that have not started, or a single run.
+
+        If the job has already ended, `nothing` is true in the result. It can also be true after a reconnect, if the first copy of the
+        request has done the work.
+
+        Args:
+            target: the job's full id or its name. `JOB@TIME` cancels a single run.
+            running: also stop runs that are running.
+            reason: a text for the history of the job.
+
+        Raises:
+            NotFound: the job does not exist, or the user may not change it.
+            Refused: the user lacks a permission in RabbitMQ.
+            Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be cancelled, now or later.
+        """
+        answer = await self._send(client_requests.cancel(target, reason, running=running))
+        return Cancelled(answer["job"], answer["runs"], answer["asked"], answer["running"])
+
+    def events(
+        self, *types: str, queue: str | None = None, handler: str | None = None, name: str | None = None
+    ) -> Events:
+        """Follows events. Read them with `async for`. With `async with`, the subscription begins before the first read.
+
+        An event is done when the loop asks for the next one, or when `async with` ends without an exception. Under a name, any other
+        event arrives again. If the connection breaks, the loop waits until RabbitMQ is back.
+
+        Args:
+            types: only events of these types. Default: all that are switched on.
+            queue: only events of this queue.
+            handler: only events of this handler.
+            name: keeps the events in RabbitMQ while nobody reads them, in the queue `rota.events.reader.NAME`. A name with a dot, such as
+                `shop.events`, is a queue that an operator has created and bound. Readers of one name share its events, so they need
+                the same filters. Without a name, you get only the events that happen while you are connected.
+
+        Raises:
+            UsageError: a type, a filter or the name is invalid.
+            NotFound: the operator's queue does not exist.
+            Refused: the user lacks a permission in RabbitMQ.
+            Unreachable: the subscription could not begin.
+        """
+        events = Events(self._address, Selection.of(types, queue, handler), name, self._timeout)
+        self._subscriptions.add(events)
+        return events
+
+    def _own_dialer(self) -> Dialer:
+        """The dialer of this process and event loop."""
+        here = os.getpid(), asyncio.get_running_loop()
+        if self._home is not None and self._home != here:
+            if self._dialer is not None and self._home[0] == here[0] and self._home[1].is_running():
+                raise UsageError("this BrokerClient is in use in another event loop: open one client for each loop")
+            self._dialer = None
+        self._home = here
+        if self._dialer is None:
+            name = self._app_id or "rota client"
+            self._dialer = Dialer(self._address, name, Session.expect_answers, self._backoff.pause)
+        return self._dialer
+
+    async def _send(self, request: Request) -> dict[str, Any]:
+        command = Outgoing(
+            SUBMIT,
+            request.kind,
+            json.dumps(request.body, ensure_ascii=False, separators=(",", ":")).encode(),
+            request.id,
+            type=request.kind,
+            headers={"traceparent": request.trace} if request.trace else None,
+            user_id=self._address.user,
+            app_id=self._app_id,
+        )
+        answer = await _Errand(self._address, request).run(self._own_dialer(), command, self._timeout)
+        self._backoff.reset()
+        return client_requests.accepted(answer)
+
+
+class _Errand:
+    """Sends one command until it has an answer, and remembers how far its copies have come."""
+
+    def __init__(self, address: BrokerAddress, request: Request) -> None:
+        self._address = address
+        self._request = request
+        self._names = Namespace(address.namespace)
+        self._sent = False
+        self._confirmed = False
+        self._obstacle = ""
+        """The reason for a timeout at this moment."""
+
+    async def run(self, dialer: Dialer, command: Outgoing, seconds: float) -> bytes:
+        self._unreachable("it does not answer")
+        try:
+            async with asyncio.timeout(seconds):
+                while not dialer.closed:
+                    try:
+                        return await self._try(await dialer.session(), command)
+                    except Lost as lost:
+                        self._unreachable(lost)
+        except TimeoutError:
+            raise self._failed(Unreachable(f"no answer within {seconds:g} s: {self._obstacle}"), late=True) from None
+        except RotaError as error:
+            raise self._failed(error) from None
+        raise self._failed(Unreachable("the client was closed before the answer came"))
+
+    async def _try(self, session: Session, command: Outgoing) -> bytes:
+        address, exchange = self._address, self._names.outward(SUBMIT)
+        before, self._sent = self._sent, True
+        self._obstacle = f"the broker {address.masked} does not confirm the command. It may be short of memory or disk"
+        try:
+            answer = await session.ask(command, self._confirm)
+        except (Missing, Denied) as refusal:
+            self._sent = before or self._confirmed or session.doubtful
+            if isinstance(refusal, Denied):
+                raise Refused(
+                    f"RabbitMQ refuses the command: {refusal}. User {address.user!r} needs the permission to write to {exchange}"
+                ) from None
+            answer = Publish.RETURNED
+        if answer is Publish.RETURNED:
+            self._sent = before or self._confirmed or session.doubtful
+            raise Unreachable(
+                f"the exchange {exchange} is missing or not bound in {address.place}. Check the vhost and the namespace, or start "
+                "a scheduler, which creates it"
+            )
+        if isinstance(
+            answer, Publish
+        ):  # RabbitMQ does not say why, and a queue that has failed may still have the message
+            queue = self._names.outward(COMMAND_QUEUE)
+            raise Unreachable(f"RabbitMQ has rejected the command, because the queue {queue} is full or has failed")
+        return answer
+
+    def _confirm(self) -> None:
+        self._confirmed = True
+        self._obstacle = "no scheduler has answered. Check that one is running and reaches its store"
+
+    def _unreachable(self, reason: object) -> None:
+        self._obstacle = f"the broker {self._address.masked} cannot be reached: {reason}"
+
+    def _failed(self, error: RotaError, *, late: bool = False) -> RotaError:
+        """Adds what is known about the job to an error."""
+        effect, remedy = self._request.effect, self._request.remedy
+        if self._confirmed:
+            error = Unreachable(
+                f"{error}. RabbitMQ has taken the command, so the job may be {effect}, now or later: {remedy}"
+            )
+        elif self._sent:
+            error = Unreachable(f"{error}. It is unknown whether the job was {effect}: {remedy}")
+        else:
+            error = type(error)(f"{error}. The job was not {effect}")
+        if isinstance(error, Unreachable):
+            error.unknown, error.late = self._sent, late
+        return error

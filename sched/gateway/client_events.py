@@ -1,0 +1,215 @@
+"""The events that `BrokerClient` follows: the other side of `events.py`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.arguments import check_text, quoted
+from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
+from rota.sched.base.ids import check_name
+from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing
+from rota.sched.broker.topology import EVENTS, OWN, event_queue
+from rota.sched.gateway import schemas
+from rota.sched.member.lifecycle import Backoff
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Sequence
+    from typing import Self
+
+    from rota.sched.base.urls import BrokerAddress
+    from rota.sched.broker.rabbitmq.service import Session
+    from rota.sched.broker.topology import Queue
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """An event from `BrokerClient.events`.
+
+    id: identifies the event. One that arrives twice has the same id.
+    type: what has happened, such as `run.dead`.
+    subject: the run as JOB@TIME, the id of the job, or the name of the queue.
+    time: when it has happened.
+    data: the details, such as `job_id`, `queue`, `handler`, `tenant` and `reason`.
+    """
+
+    id: str
+    type: str
+    subject: str
+    time: datetime
+    data: dict[str, Any]
+
+
+class Selection(NamedTuple):
+    """The events that a reader wants."""
+
+    types: Sequence[str]
+    queue: str | None
+    handler: str | None
+
+    @classmethod
+    def of(cls, types: Sequence[str], queue: str | None, handler: str | None) -> Selection:
+        """Raises UsageError for a filter that no event can match."""
+        known = schemas.schema("event")["properties"]["type"]["enum"]
+        for each in types:
+            if each not in known:
+                raise UsageError(f"event {quoted(each)}: use one of {', '.join(known)}")
+        for what, name in (("queue", queue), ("handler", handler)):
+            if name is not None:
+                check_name(name, what)
+        return cls(types, queue, handler)
+
+    def keys(self) -> list[str]:
+        """The keys of the bindings."""
+        return [f"{each}.{self.queue or '*'}.{self.handler or '#'}" for each in self.types or ["*.*"]]
+
+    def has(self, event: Event) -> bool:
+        """A durable queue can have other bindings too, from an operator or from earlier filters."""
+        return (
+            (not self.types or event.type in self.types)
+            and self.queue in {None, event.data.get("queue")}
+            and self.handler in {None, event.data.get("handler")}
+        )
+
+
+class Events:
+    """A subscription to events, for one task. It has a connection of its own, so a slow reader delays no answer."""
+
+    def __init__(self, address: BrokerAddress, selection: Selection, name: str | None, timeout: float) -> None:
+        self._address = address
+        self._selection = selection
+        self._queue = _queue(name)
+        self._timeout = timeout
+        self._backoff = Backoff(0.05, 5.0)
+        self._dialer: Dialer | None = None
+        self._unsettled: Session | None = None
+        """The session of the event that the reader has."""
+
+    async def __aenter__(self) -> Self:
+        await self._begin()
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        try:
+            if kind is None:
+                await self._settle()
+        finally:
+            await self.close()
+
+    async def __aiter__(self) -> AsyncIterator[Event]:
+        alone = self._dialer is None or self._dialer.closed
+        try:
+            if alone:
+                await self._begin()
+            while (event := await anext(self, None)) is not None:
+                yield event
+        finally:
+            if alone:
+                await self.close()
+
+    async def __anext__(self) -> Event:
+        dialer, connected = self._dialer or await self._begin(), True
+        while not dialer.closed:
+            await self._settle()
+            try:
+                session = await self._session(dialer)
+                if not connected:
+                    log.info("following events again")
+                connected = True
+                body = await session.receive()
+            except (Lost, Unreachable) as error:
+                if connected and not dialer.closed:
+                    fate = "are missed" if self._queue is None else "wait in RabbitMQ"
+                    log.warning("no events from %s: %s. Until it is back, they %s", self._address.masked, error, fate)
+                connected = False
+                continue
+            self._backoff.reset()
+            self._unsettled = session
+            if (event := _read(body)) is not None and self._selection.has(event):
+                return event
+        raise StopAsyncIteration
+
+    async def close(self) -> None:
+        """Ends the subscription. Under a name, the event that the reader has arrives again."""
+        self._unsettled = None
+        if self._dialer is not None:
+            await self._dialer.close()
+
+    async def _begin(self) -> Dialer:
+        await self.close()
+        dialer = self._dialer = Dialer(self._address, "rota events", self._subscribe, self._backoff.pause)
+        reason = "it does not answer"
+        try:
+            async with asyncio.timeout(self._timeout):
+                while not dialer.closed:
+                    try:
+                        await self._session(dialer)
+                        break
+                    except Lost as lost:
+                        reason = str(lost)
+        except BaseException as error:
+            await self.close()
+            if isinstance(error, TimeoutError):
+                raise Unreachable(f"the broker {self._address.masked} cannot be reached: {reason}") from None
+            raise
+        return dialer
+
+    async def _subscribe(self, session: Session) -> None:
+        await session.subscribe(self._queue, EVENTS, self._selection.keys())
+
+    async def _session(self, dialer: Dialer) -> Session:
+        try:
+            return await dialer.session()
+        except (Missing, Denied) as refusal:
+            raise self._explained(refusal) from None
+
+    def _explained(self, refusal: Missing | Denied) -> RotaError:
+        address, exchange = self._address, Namespace(self._address.namespace).outward(EVENTS)
+        if isinstance(refusal, Denied):
+            return Refused(
+                f"RabbitMQ refuses the subscription: {refusal}. Let an operator give user {address.user!r} the permissions to "
+                f"follow events, or bind a queue such as {address.user}.events to {exchange}, which you then pass as name"
+            )
+        if isinstance(self._queue, str):
+            return NotFound(
+                f"there is no queue {self._queue!r} in vhost {address.vhost!r}: let an operator create it and bind it to "
+                f"{exchange}, or give a name without a dot"
+            )
+        return Unreachable(
+            f"the exchange {exchange} is missing in {address.place}. Check the vhost and the namespace, or start a scheduler, "
+            "which creates it"
+        )
+
+    async def _settle(self) -> None:
+        session, self._unsettled = self._unsettled, None
+        if session is not None:
+            await session.acknowledge()
+
+
+def _queue(name: str | None) -> Queue | str | None:
+    """The queue of a name, as `Session.subscribe` takes it."""
+    if name is None:
+        return None
+    check_text(name, "name", 200)
+    if "." not in name:
+        return event_queue(name)
+    if name.startswith((OWN, "amq.")) or len(name.encode()) > 255:
+        raise UsageError(f"name {quoted(name)} cannot be a queue of yours: use one such as 'alerts' or 'shop.events'")
+    return name
+
+
+def _read(body: bytes) -> Event | None:
+    try:
+        event = json.loads(body)
+        time = datetime.fromisoformat(event["time"])
+        return Event(event["id"], event["type"], event["subject"], time, dict(event["data"]))
+    except (ValueError, TypeError, KeyError):
+        log.warning("dropped a message of %s bytes that is not an event of Rota", len(body))
+        return None
