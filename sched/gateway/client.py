@@ -114,7 +114,10 @@ class BrokerClient:
                 message says how to submit it again safely.
         """
         request = client_requests.submit(call, when, options)
-        answer = await self._send(request)
+        try:
+            answer = await self._send(request)
+        except Refused as refusal:
+            answer = await self._send(client_requests.by_full_name(request, call, refusal))
         # Without a key or a name, a duplicate can only be an earlier copy of this request.
         duplicate = answer["duplicate"] and bool(request.body.keys() & {"key", "name"})
         return JobRef(answer["job_id"], duplicate, answer.get("cancelled")).typed(call.returns)

@@ -39,10 +39,13 @@ class Request(NamedTuple):
 
 def submit(call: Call, when: When, options: Options) -> Request:
     """Returns a `job.submit`. Raises UsageError for everything that `Client.submit` rejects."""
-    local = call
-    if isinstance(call, Call) and isinstance(call.handler, str):  # the scheduler knows the app, and the handler's queue
-        local = replace(call, handler=split_handler(call.handler)[1], queue="any" if call.queue is None else call.queue)
-    job = new_job(local, when, **options)
+    local, own = call, options.copy()
+    if isinstance(call, Call):  # the scheduler looks up an app in the name, and the handler's own queue
+        if isinstance(call.handler, str) and "." in call.handler:
+            local = replace(call, handler=split_handler(call.handler)[1])
+        if call.queue is None and own.get("queue") is None:
+            own["queue"] = "any"
+    job = new_job(local, when, **own)
     policy = job.policy.to_json()
     body = {
         "handler": call.handler,
@@ -53,7 +56,7 @@ def submit(call: Call, when: When, options: Options) -> Request:
         "key": job.key,
         "name": job.name,
         "on_conflict": None if job.on_conflict == "refuse" else job.on_conflict,
-        **{name: policy.get(name) for name in OWN},
+        **{name: policy.get(name) for name in (*OWN, "meta")},
     }
     if job.on_conflict != "refuse":
         remedy = f"if you submit it again with on_conflict={job.on_conflict!r}, it may run twice"
@@ -61,6 +64,16 @@ def submit(call: Call, when: When, options: Options) -> Request:
         identity = f"name={job.name!r}" if job.name else f"key={job.key or job.id!r}"
         remedy = f"submit it again only with {identity}, which never stores it twice"
     return Request(job.id, "job.submit", given(body), "stored", remedy, job.policy.trace)
+
+
+def by_full_name(request: Request, call: Call, refusal: Refused) -> Request:
+    """Returns the submit with the name of the call's app, if several apps have its handler. Raises any other refusal.
+
+    The short name comes first, because a service may declare the handler on an app of its own.
+    """
+    if call.app is None or "is in more than one app" not in str(refusal):
+        raise refusal
+    return request._replace(body={**request.body, "handler": f"{call.app.name}.{call.handler}"})
 
 
 def cancel(target: str, reason: str | None, *, running: bool) -> Request:

@@ -129,7 +129,7 @@ async def test_a_job_is_the_same_as_one_from_the_client_of_the_store(store_url, 
 
 def test_every_option_of_a_submit_reaches_the_command():
     options = {"key": "k", "queue": "q", "tenant": "t", "retry": {"attempts": 1}, "timeout": 1, "expires": 1}
-    once = client_requests.submit(CALL, after(1), {**options, "on_conflict": "keep"})
+    once = client_requests.submit(CALL, after(1), {**options, "on_conflict": "keep", "meta": {"a": 1}})
     schedule = client_requests.submit(CALL, every(1), {"name": "n", "expect": 1})
     assert once.body.keys() | schedule.body.keys() == {"handler", "args", "when", *Options.__annotations__}
 
@@ -190,6 +190,20 @@ async def test_the_job_continues_the_trace(store_url, broker_url, user):
         with following(parent):
             await client.submit(CALL)
     assert rows(store_url, "select policy ->> 'trace' from rota.job") == [(parent,)]
+
+
+async def test_the_job_carries_meta_and_finds_its_app_among_rivals(store, store_url, broker_url, user):  # noqa: F811
+    rival = App("rival")
+    rival.on_submit(lambda call: {"request": "7f3a", "handler": call.handler})
+    handler = rival.handler(name="send", queue="mail")(lambda number: None)
+    with contextlib.closing(store.link("test")) as link:
+        link.run(store.announce([HandlerRow("send", "rival", "mail", {"type": "object"})], []))
+    async with scheduler(store_url, broker_url), client_of(user()) as client:
+        await client.submit(handler.call(number=1), meta={"user": "Łódź"})
+        with pytest.raises(Refused, match="more than one app"):
+            await client.submit(Call("send", {"to": "a"}))
+    meta = {"request": "7f3a", "handler": "send", "user": "Łódź"}
+    assert rows(store_url, "select policy -> 'meta' from rota.job") == [(meta,)]
 
 
 async def test_the_settings_of_members_apply(store_url, broker_url, user, monkeypatch):

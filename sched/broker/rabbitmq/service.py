@@ -32,6 +32,8 @@ T = TypeVar("T")
 
 PREFETCH = 20
 """The messages that a subscription holds before they are acknowledged."""
+SUBSCRIBE_TIMEOUT = 30.0
+"""The time limit for declaring, binding and consuming a queue, in seconds."""
 WATCH_SECONDS = 1.0
 """The time between two checks that RabbitMQ has not cancelled a subscription."""
 
@@ -171,7 +173,7 @@ class Session:
 
         queue: a queue to declare and bind, the name of one that is ready, or None for one that ends with the connection.
         """
-        await self._do(self._subscribe(queue, self._names.outward(exchange), keys))
+        await self._do(self._subscribe(queue, self._names.outward(exchange), keys), SUBSCRIBE_TIMEOUT)
 
     async def _subscribe(self, queue: Queue | str | None, exchange: str, keys: Sequence[str]) -> None:
         channel = self._channel
