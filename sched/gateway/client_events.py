@@ -91,12 +91,16 @@ class Events:
         self._dialer: Dialer | None = None
         self._unsettled: Session | None = None
         """The session of the event that the reader has."""
+        self._owner: object = None
+        """The one who closes the subscription: `self` within `async with`, and otherwise the latest loop."""
 
     async def __aenter__(self) -> Self:
         await self._begin()
+        self._owner = self
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._owner = None
         try:
             if kind is None:
                 await self._settle()
@@ -104,14 +108,16 @@ class Events:
             await self.close()
 
     async def __aiter__(self) -> AsyncIterator[Event]:
-        alone = self._dialer is None or self._dialer.closed
+        loop = object()
         try:
-            if alone:
-                await self._begin()
+            if self._owner is not self:
+                self._owner = loop
+                if self._dialer is None or self._dialer.closed:
+                    await self._begin()
             while (event := await anext(self, None)) is not None:
                 yield event
         finally:
-            if alone:
+            if self._owner is loop:  # after a `break`, Python runs this later, when the next loop may have begun
                 await self.close()
 
     async def __anext__(self) -> Event:

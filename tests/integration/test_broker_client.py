@@ -410,6 +410,26 @@ async def test_events_of_the_moment_are_filtered(broker_url, user):
     assert event.time == datetime(2026, 11, 30, 2, 0, 7, 301448, UTC)
 
 
+async def test_a_second_loop_continues_after_a_break(broker_url, user):
+    async with publishing(broker_url) as publish, client_of(user(FOLLOWS)) as client:
+        subscription, seen = client.events(), []
+        first = asyncio.ensure_future(number(subscription))
+
+        async def subscribed():
+            await publish(0)
+            return first.done()
+
+        await until_async(subscribed, "the subscription")
+        await publish(1)
+        await publish(2)
+        for last in ("1", "2"):
+            async for event in subscription:
+                if event.data["reason"] == last:
+                    seen.append(last)
+                    break
+        assert seen == ["1", "2"]
+
+
 @pytest.mark.empty_vhost
 async def test_a_name_misses_nothing_across_restarts_errors_and_cuts(broker_url, proxy):
     url = through(proxy, broker_url)

@@ -89,8 +89,8 @@ class Session:
                     f"the certificate of the broker {address.masked} is not trusted: {lost}. "
                     "Check the host, and cacertfile and server_name_indication in the URL"
                 ) from None
-            # For a vhost that it refuses, RabbitMQ sends Connection.Close in place of Connection.OpenOk.
-            if isinstance(causes[0], exceptions.ProbableAuthenticationError) or "Connection.OpenOk" in str(lost):
+            # For a vhost that it refuses, RabbitMQ sends Connection.Close in place of Connection.OpenOk. aio-pika only quotes it.
+            if isinstance(causes[0], exceptions.ProbableAuthenticationError) or "<Connection.Close" in str(lost):
                 raise Unreachable(
                     f"the broker {address.masked} rejects user {address.user!r} or vhost {address.vhost!r}. "
                     "Check the URL, and the broker's users, vhosts and permissions"
