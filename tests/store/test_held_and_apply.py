@@ -110,7 +110,7 @@ def test_an_apply_whose_answer_is_lost_reports_what_it_has_done(house):
 
 
 def test_a_store_without_memory_still_applies(monkeypatch):
-    monkeypatch.setattr(testing, "SqlStore", without(Declarations, HeldChanges))
+    monkeypatch.setattr(testing, "SandboxStore", without(Declarations, HeldChanges, base=testing.SandboxStore))
     with testing.Sandbox(payroll(every("1h"))) as box:
         for when, what in (
             (every("1h"), "added"),

@@ -7,6 +7,7 @@ from rota import App, Context, UsageError, testing
 from rota.sched.store import conformance
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.optional import Events, Notifications, SqlConnections
+from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.sql.store import SqlStore
 
 app = App("plain")
@@ -28,15 +29,15 @@ def writes(ctx: Context) -> None:
         pass
 
 
-def without(*capabilities):
+def without(*capabilities, base=SqlStore):
     """The SQL store with the defaults of these capabilities."""
     defaults = {name: method for each in capabilities for name, method in vars(each).items() if name[0] != "_"}
-    return type("PlainStore", (SqlStore,), defaults)
+    return type("PlainStore", (base,), defaults)
 
 
 @pytest.fixture
 def sandbox(monkeypatch):
-    monkeypatch.setattr(testing, "SqlStore", without(Notifications, Events, SqlConnections))
+    monkeypatch.setattr(testing, "SandboxStore", without(Notifications, Events, SqlConnections, base=SandboxStore))
     with closing(testing.Sandbox(app)) as sandbox:
         yield sandbox
 

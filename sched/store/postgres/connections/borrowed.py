@@ -122,7 +122,7 @@ def _borrow(connection: object, url: str) -> Borrowed:
         return PlainRows(driver)
     if is_of(driver, "psycopg2.extensions", "connection"):
         return Psycopg2Rows(driver)
-    wanted = "a connection of psycopg or psycopg2, or SQLAlchemy's Connection or Session over them"
+    wanted = "a psycopg.Connection or one of psycopg2, or SQLAlchemy's Connection or Session over them"
     raise wrong_connection(connection, wanted, url, awaited=False)
 
 
@@ -138,5 +138,5 @@ async def _borrow_async(connection: object, url: str) -> Borrowed:
         if isinstance(connection, AsyncConnection) and not driver.is_in_transaction():
             await connection.exec_driver_sql("select 1")  # SQLAlchemy begins in asyncpg only with its first statement
         return AsyncpgRows(driver)
-    wanted = "an async connection of psycopg or asyncpg, or SQLAlchemy's AsyncConnection or AsyncSession over them"
+    wanted = "a psycopg.AsyncConnection or one of asyncpg, or SQLAlchemy's AsyncConnection or AsyncSession over them"
     raise wrong_connection(connection, wanted, url, awaited=True)
