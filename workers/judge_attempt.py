@@ -28,6 +28,8 @@ OUTAGE = Retry(base=1.0, cap=60.0)
 """The backoff for handlers that fail because the store is away or full. These failures do not count as attempts."""
 FORGIVEN = 20
 """So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
+DETAILS = "_rota_details"
+"""An error can have a dict under this attribute, whose values the store keeps with it. The backend for `django.tasks` does so."""
 _SUSPECT = 2
 """After so many errors, a run may be the cause of its next one (`End.hold_again`)."""
 _SHORTEST_PAUSE = 0.001
@@ -187,6 +189,7 @@ def describe(attempt: int, error: BaseException, *, trace: str | None = None, af
         -4 * _TRACEBACK_LIMIT :
     ]
     entry = {
+        **vars(error).get(DETAILS, {}),
         "attempt": attempt,
         "type": _name(error),
         "message": _text(error),

@@ -8,7 +8,7 @@ import time
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.client.plans import all_or_none
@@ -21,18 +21,30 @@ from rota.workers.writes import NOTHING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import Standing
     from rota.sched.store.transaction import Transaction, Work
+    from rota.sched.store.user_writes import Write
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
-    from rota.workers.transaction_guard import Guard
 
 T = TypeVar("T")
 
 _INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
 """The latest block that this thread or task has entered, or the one that has started it."""
+
+
+class Guarding(Protocol):
+    """An open transaction that only Rota may end. `transaction_guard.Guard` documents the methods."""
+
+    @property
+    def has_sessions(self) -> bool: ...
+    def flush(self) -> None: ...
+    def before_submit(self) -> None: ...
+    def refuse_if_ended(self) -> None: ...
+    def end(self, error: BaseException | None) -> None: ...
 
 
 class HandlerTransaction:
@@ -41,6 +53,7 @@ class HandlerTransaction:
     With a `checkpoint` (JSON text), that statement stores it instead, and the run goes on.
 
     `with` and `async with` run the same steps, `_open` and `_close`. While it is open, it is the only entry of `open_`.
+    A subclass for the connection of a framework replaces the methods under "The connection".
     """
 
     def __init__(
@@ -59,20 +72,21 @@ class HandlerTransaction:
         self._checkpoint = checkpoint
         self._async = False
         self._connection: Any = None
-        self._guard: Guard | None = None
+        self._guard: Guarding | None = None
         self._lock = threading.RLock()
         self._turn = asyncio.Lock()
         """The threads and the tasks of the handler take turns on the connection."""
 
     def __enter__(self) -> Any:
         self._async = False
-        connection = run_now(self._open(self._pools.engine))
+        connection = run_now(self._open())
         _INSIDE.set(self)
         return connection
 
     async def __aenter__(self) -> Any:
         self._async = True
-        connection = await run_awaited(self._open(await self._pools.load_async_engine()))
+        await self._pools.load_async_engine()
+        connection = await run_awaited(self._open())
         _INSIDE.set(self)
         return connection
 
@@ -108,7 +122,8 @@ class HandlerTransaction:
         self._refuse_if_forked()
         with self._lock:
             self._open_guard().before_submit()
-            return self._pools.store.drive(self._connection, txn)
+            value: T = self._drive(txn)
+            return value
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
@@ -133,7 +148,7 @@ class HandlerTransaction:
                 "write: wait for that block, or write in its own thread or task"
             )
 
-    def _open_guard(self) -> Guard:
+    def _open_guard(self) -> Guarding:
         if self._guard is None:
             raise Refused(
                 f"run {self._attempt.run.key}: another thread or task is entering or leaving ctx.transaction(), so this write can be "
@@ -143,16 +158,10 @@ class HandlerTransaction:
 
     # Beginning and ending.
 
-    def _open(self, engine: Any) -> Work[Any]:
+    def _open(self) -> Work[Any]:
         """Begins the transaction, and returns the connection for the handler."""
-        from rota.workers.transaction_guard import Guard  # noqa: PLC0415 - the engine has imported it
-
-        attempt, store = self._attempt, self._pools.store
+        attempt = self._attempt
         self._refuse_if_forked()
-        if self._raw and engine.dialect.driver != "psycopg":
-            raise UsageError(
-                f"ctx.transaction(raw=True) needs Postgres, but the store is {engine.dialect.name}: leave out `raw`"
-            )
         if attempt.completed:
             raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: use only one")
         if attempt.unsure:
@@ -160,10 +169,7 @@ class HandlerTransaction:
         self._open_ones.append(self)
         try:
             self._check_alone()
-            with store.outages():
-                with _checking_out():
-                    self._connection = yield engine.connect()
-                self._guard = yield self._in_sync(lambda connection: Guard(connection, store))
+            self._guard = yield from self._begin()
         except BaseException:
             self._open_ones.remove(self)
             raise
@@ -173,8 +179,9 @@ class HandlerTransaction:
         except BaseException as error:
             yield from self._close(error)
             raise
-        sync = self._connection.sync_connection if self._async else self._connection
-        return sync.connection.driver_connection if self._raw else self._connection
+        if not self._raw:
+            return self._connection
+        return (self._connection.sync_connection if self._async else self._connection).connection.driver_connection
 
     def _write_pending(self) -> Work[None]:
         """Executes the writes of `ctx.write`, and stores the jobs of `ctx.follow`."""
@@ -183,13 +190,9 @@ class HandlerTransaction:
             return
         attempt.joined, attempt.pending = True, NOTHING
         for write in pending.writes:
-            yield self._in_sync(partial(execute, write=write))
+            yield self._execute(write)
         if pending.jobs:
             yield self._drive(all_or_none(store.submit(pending.jobs, own_transaction=False)))
-
-    def _drive(self, txn: Transaction[Any]) -> Any:
-        store = self._pools.store
-        return (store.adrive if self._async else store.drive)(self._connection, txn)
 
     def _check_alone(self) -> None:
         if len(self._open_ones) > 1:
@@ -202,7 +205,7 @@ class HandlerTransaction:
         """Completes the run and commits. Rolls back if the handler or the store has raised an error."""
         guard = self._guard
         assert guard is not None
-        with self._pools.store.outages(self._connection, error):
+        with self._outages(error):
             try:
                 if error is None:
                     if guard.has_sessions:
@@ -225,7 +228,7 @@ class HandlerTransaction:
             end = store.commit_checkpoint(attempt.end("checkpoint", result=self._checkpoint, waits=True))
         check(attempt, (yield self._drive(end)))
 
-    def _end(self, guard: Guard, error: BaseException | None) -> Work[None]:
+    def _end(self, guard: Guarding, error: BaseException | None) -> Work[None]:
         attempt, self._guard = self._attempt, None
         last, committed = self._checkpoint is None, False
         attempt.committing = last and error is None
@@ -249,6 +252,34 @@ class HandlerTransaction:
             kind.__name__ == "IntegrityError" for kind in type(error).__mro__
         )  # of SQLAlchemy or of any driver
         return broken or self._pools.store.is_contention(error)
+
+    # The connection.
+
+    def _begin(self) -> Work[Guarding]:
+        """Sets `_connection`, and begins a transaction on it."""
+        engine: Any = self._pools.async_engine if self._async else self._pools.engine
+        from rota.workers.transaction_guard import Guard  # noqa: PLC0415 - the engine has imported it
+
+        if self._raw and engine.dialect.driver != "psycopg":
+            raise UsageError(
+                f"ctx.transaction(raw=True) needs Postgres, but the store is {engine.dialect.name}: leave out `raw`"
+            )
+        with self._pools.store.outages():
+            with _checking_out():
+                self._connection = yield engine.connect()
+            guard: Guard = yield self._in_sync(lambda connection: Guard(connection, self._pools.store))
+        return guard
+
+    def _drive(self, txn: Transaction[Any]) -> Any:
+        store = self._pools.store
+        return (store.adrive if self._async else store.drive)(self._connection, txn)
+
+    def _execute(self, write: Write) -> Any:
+        return self._in_sync(partial(execute, write=write))
+
+    def _outages(self, error: BaseException | None) -> AbstractContextManager[None]:
+        """Raises Unreachable if an outage has caused the handler's `error`, or an error in the block."""
+        return self._pools.store.outages(self._connection, error)
 
     def _in_sync(self, call: Callable[[Any], Any]) -> Any:
         """Calls a function with the synchronous side of the connection."""

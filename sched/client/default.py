@@ -43,6 +43,7 @@ class Clients(NamedTuple):
 class _Framework(NamedTuple):
     submit: Callable[..., JobRef]
     asubmit: Callable[..., Awaitable[JobRef]]
+    joins: Callable[[Context], bool]
 
 
 @dataclass
@@ -63,9 +64,21 @@ def use_store(url: str) -> None:
     _process.store = url
 
 
-def use_framework(submit: Callable[..., JobRef], asubmit: Callable[..., Awaitable[JobRef]]) -> None:
-    """Lets a framework submit in its own transactions. Both functions take a call, a time and the options."""
-    _process.framework = _Framework(submit, asubmit)
+def use_framework(
+    submit: Callable[..., JobRef],
+    asubmit: Callable[..., Awaitable[JobRef]],
+    joins: Callable[[Context], bool] = lambda _: False,
+) -> None:
+    """Lets a framework submit in its own transactions. Both functions take a call, a time and the options.
+
+    joins: whether a run has a transaction of the framework open, which then takes the job in place of the run.
+    """
+    _process.framework = _Framework(submit, asubmit, joins)
+
+
+def sandbox_of(app: Origin | None) -> Client | None:
+    """The client of the sandbox that takes the jobs of an app. None if no sandbox is open."""
+    return clients_of(app).blocking if _process.sandboxes else None
 
 
 @contextmanager
@@ -110,7 +123,7 @@ def _way(call: Call, connection: object | None) -> Context | _Framework | None:
         return None
     own, run = None if _process.sandboxes else _own_store(call.app), current_run()
     if run is not None and own in {None, _process.store, _own_store(getattr(run, "app", None))}:
-        return run
+        return _process.framework if _process.framework and _process.framework.joins(run) else run
     return None if own or _process.sandboxes else _process.framework
 
 
