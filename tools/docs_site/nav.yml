@@ -22,6 +22,7 @@ nav:
           - docs/guides/amqp.md
           - docs/guides/testing.md
           - docs/examples/shop/README.md
+          - docs/examples/bank/README.md
           - docs/examples/tickets/README.md
       - Run Rota:
           - docs/guides/operating.md

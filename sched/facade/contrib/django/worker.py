@@ -1,5 +1,7 @@
 """Loads apps in the processes of a worker: `rota.contrib.django.worker:shop.jobs:app` is the app `shop.jobs:app` with Django set up.
 
+`rota.contrib.django.worker:app` is the app of the project, as the setting `ROTA` names it.
+
 `manage.py rota worker` uses this module. Each process of a worker imports it, also those of isolated handlers.
 """
 
@@ -13,8 +15,9 @@ import django
 from asgiref.sync import SyncToAsync
 from django.apps import apps
 from django.db import close_old_connections
+from rota.contrib.django import project
+from rota.contrib.django.handler_transaction import Atomic
 from rota.sched.handlers.hooks import Hook
-from rota.sched.handlers.load_app import load_app
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,9 +32,9 @@ if not apps.ready:  # a second setup would undo what the project has added to it
 @cache
 def __getattr__(reference: str) -> App:
     """Loads an app, and closes old connections around its runs."""
-    if ":" not in reference:
+    if ":" not in reference and reference != "app":
         raise AttributeError(reference)
-    app = load_app(reference)
+    app = project.load(None if reference == "app" else reference)
     hook = Hook(fresh_connections, "around_run", "ctx", in_each_thread=True)
     app.run_hooks.insert(0, hook)  # outermost, as other hooks may use the database
     return app
@@ -39,6 +42,7 @@ def __getattr__(reference: str) -> App:
 
 def fresh_connections(_: Context) -> Iterator[None]:
     """Closes broken and old connections before and after each run, as Django does for each request."""
+    Atomic.in_worker = True
     _close()
     try:
         yield

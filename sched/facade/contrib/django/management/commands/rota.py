@@ -5,15 +5,16 @@ from __future__ import annotations
 import argparse
 import os
 import re
-from dataclasses import fields
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import rota.cli.main  # noqa: F401 - registers the commands
-from django.conf import settings
 from django.core.management.base import BaseCommand
+from django.db import connection
 from rota.cli.common import app, exit_codes
-from rota.sched.base.errors import UsageError
-from rota.sched.member.settings import Settings
+from rota.contrib.django import config
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 WORKER = "rota.contrib.django.worker"
 LOADING = ("worker", "dev", "apply")
@@ -34,7 +35,7 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
     def handle(self, *, words: list[str], **_: Any) -> None:
         """Runs the command. Exits with its exit code if it fails."""
         with exit_codes():
-            os.environ.update(environment(getattr(settings, "ROTA", {})))
+            os.environ.update(environment(config.values()))
         if words and words[0] in LOADING:
             words = [f"{WORKER}:{word}" if APP.fullmatch(word) else word for word in words]
         try:
@@ -44,11 +45,13 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
                 raise
 
 
-def environment(values: dict[str, Any]) -> dict[str, str]:
-    """The Django setting `ROTA` as environment variables."""
-    known = [field.name.upper() for field in fields(Settings)]
-    for name in values:
-        if name not in known:
-            raise UsageError(f"the Django setting ROTA has {name!r}: use {', '.join(known)}")
-    found = {f"ROTA_{name}": str(value) for name, value in values.items()}
-    return found | ({"ROTA_APP": f"{WORKER}:{values['APP']}"} if "APP" in values else {})
+def environment(values: Mapping[str, Any]) -> dict[str, str]:
+    """The Django setting `ROTA` as environment variables. By default, the store is Django's database."""
+    found = config.variables(values)
+    if config.named_store() is None and ("DATABASE" in values or connection.vendor in config.VENDORS):
+        found["ROTA_STORE"] = config.store_url(config.store_alias())
+    if values.get("APP"):
+        found["ROTA_APP"] = f"{WORKER}:{values['APP']}"
+    elif not os.environ.get("ROTA_APP"):
+        found["ROTA_APP"] = f"{WORKER}:app"
+    return found

@@ -1,0 +1,100 @@
+"""A backend for `django.tasks`, in Django 6 and in the backport `django-tasks`.
+
+TASKS = {"default": {"BACKEND": "rota.contrib.django.backend.RotaBackend"}}
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from django.core import checks
+from rota.contrib.django import installed_modules, submitting, task_results
+from rota.contrib.django.tasks_api import BaseTaskBackend, InvalidTask, base, exceptions, signals
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_name
+from rota.sched.model.policy import Retry, positive
+from rota.sched.timing.schedule import Once, at
+
+_OPTIONS = ("ATTEMPTS", "TIMEOUT", "ISOLATE")
+_JOB_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+"""A result needs the whole id. Rota would also find a job by a few digits, which a visitor could guess."""
+
+
+class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
+    """Stores tasks as jobs, in Django's transaction. `manage.py rota worker` runs them."""
+
+    supports_defer = True
+    supports_async_task = True
+    supports_get_result = True
+    supports_priority = False
+
+    @property
+    def handler_options(self) -> dict[str, Any]:
+        """The OPTIONS as those of a handler. As in Django's own backends, a task has one attempt by default."""
+        try:
+            for name in self.options:
+                if name not in _OPTIONS:
+                    raise UsageError(f"{name!r} is unknown: use {', '.join(_OPTIONS)}")  # noqa: TRY301
+            isolate = self.options.get("ISOLATE")
+            if isolate not in (None, "process"):
+                raise UsageError(f'ISOLATE is {isolate!r}: give "process", or leave it out')  # noqa: TRY301
+            retry, timeout = Retry(attempts=self.options.get("ATTEMPTS", 1)), self.options.get("TIMEOUT")
+            return {"retry": retry, "timeout": positive(timeout, "TIMEOUT"), "isolate": isolate}
+        except UsageError as error:
+            raise UsageError(f'TASKS["{self.alias}"]["OPTIONS"]: {error}') from None
+
+    def check(self, **_options: Any) -> list[Any]:
+        """The system check of this backend's settings."""
+        try:
+            _ = self.handler_options
+            for queue in self.queues:
+                check_name(queue, f'in TASKS["{self.alias}"]["QUEUES"], the queue')
+        except UsageError as error:
+            return [checks.Error(str(error), id="rota.E001")]
+        return []
+
+    def validate_task(self, task: Any) -> None:
+        """Django calls this for each task that it creates, so workers learn of their tasks here."""
+        super().validate_task(task)
+        try:
+            check_name(task.queue_name, "queue")
+            task_results.remember(task)
+        except (UsageError, ValueError) as error:
+            raise InvalidTask(f"Rota cannot run task {task.module_path}: {error}") from None
+
+    def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
+        """Stores the task. If Rota's store is Django's database, the task exists only once the transaction commits."""
+        self.validate_task(task)
+        result = base.TaskResult(
+            task=task,
+            id="",
+            status=base.TaskResultStatus.READY,
+            enqueued_at=task_results.local(submitting.now()),
+            started_at=None,
+            last_attempted_at=None,
+            finished_at=None,
+            args=args,
+            kwargs=kwargs,
+            backend=self.alias,
+            errors=[],
+            worker_ids=[],
+        )
+        when = Once() if task.run_after is None else at(task_results.aware(task.run_after))
+        task_results.change(result, id=submitting.enqueue(task_results.call_of(result), when).id)
+        signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> Any:
+        """Reads a task from the store, for as long as its history is kept."""
+        job_id = str(result_id)
+        row = submitting.read(lambda store: task_results.find(store, job_id)) if _JOB_ID.fullmatch(job_id) else None
+        if row is None:
+            raise exceptions.TaskResultDoesNotExist(result_id)
+        if row["handler"] not in task_results.KNOWN:
+            installed_modules.import_modules()
+        if row["handler"] not in task_results.KNOWN:
+            raise exceptions.TaskResultDoesNotExist(
+                f"{result_id} is a job of {row['handler']}, but this process has imported no such task"
+            )
+        return task_results.result_of(task_results.KNOWN[row["handler"]], row, self.alias)

@@ -1,0 +1,128 @@
+"""Submits jobs in Django's transactions, and reads them there."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from asgiref.sync import sync_to_async
+from django.db import DEFAULT_DB_ALIAS, connections
+from rota.contrib.django import borrowed, config
+from rota.contrib.django.handler_transaction import in_sandbox, open_transaction
+from rota.sched.base.errors import UsageError
+from rota.sched.client import default
+from rota.sched.handlers.context import CURRENT
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Unpack
+
+    from rota.sched.handlers.context import Context
+    from rota.sched.model.job import Call, JobRef
+    from rota.sched.model.request import Options
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
+    from rota.sched.timing.schedule import When
+
+T = TypeVar("T")
+
+
+def submit(
+    call: Call,
+    when: When = Once(),  # noqa: B008 - immutable
+    *,
+    using: str | None = None,
+    **options: Unpack[Options],
+) -> JobRef:
+    """Submits a job as part of Django's transaction. The job exists if and only if the transaction commits.
+
+        with transaction.atomic():
+            order = Order.objects.create(...)
+            submit(ship.call(order_id=order.id))
+
+    Outside a transaction, the job is stored at once.
+
+    Args:
+        call: the handler and its arguments, from `handler.call(...)`.
+        when: the time, from `at`, `after`, `cron` or `every`. Default: now.
+        using: the alias of Django's database, which has to be the store of Rota. Default: the one that is.
+        options: the same as for `Client.submit`.
+
+    Raises:
+        UsageError: the database is not Rota's store, or an argument is invalid.
+    """
+    if default.sandbox_of(call.app) is not None:
+        return default.submit(call, when, None, options)
+    alias = None
+    with suppress(UsageError):  # a Postgres database without Rota's tables says so itself
+        alias = config.store_alias()
+    using = using or alias or DEFAULT_DB_ALIAS
+    if using != alias and connections[using].vendor != "postgresql":
+        raise _apart(using)
+    with borrowed.driver(using) as connection:
+        return borrowed.client(alias).submit(call, when, connection=connection, **options)
+
+
+def submit_call(call: Call, when: When, **options: Any) -> JobRef:
+    """`call.submit()`. It refuses a job that would outlive the rollback of the transaction around it."""
+    alias, open_ = config.store_alias(), _open_transactions()
+    if open_ and alias not in open_:
+        raise _apart(open_[0])
+    return _store(call, when, alias, options)
+
+
+async def asubmit_call(call: Call, when: When, **options: Any) -> JobRef:
+    """`call.asubmit()`. It uses the thread and the connection of the ORM's async methods."""
+    return await sync_to_async(submit_call)(call, when, **options)
+
+
+def joins(ctx: Context) -> bool:
+    """Whether a handler is inside a plain `transaction.atomic`, which takes its jobs as that of a view does."""
+    return open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
+
+
+def enqueue(call: Call, when: When) -> JobRef:
+    """Submits a task. If Rota has a database of its own, the task is stored at once, as in Django's other backends."""
+    ctx = CURRENT.get()
+    if default.sandbox_of(None) is not None or (ctx is not None and not joins(ctx)):
+        return default.submit(call, when, None, {})
+    return _store(call, when, config.store_alias(), {})
+
+
+def read(request: Callable[[Store], Transaction[T]]) -> T:
+    """Reads from the store, including the jobs that the open transaction has submitted."""
+    if (client := default.sandbox_of(None)) is not None:
+        ctx = CURRENT.get()
+        return ((ctx and open_transaction(ctx)) or client).run(request(client.store))
+    client = borrowed.client(alias := config.store_alias())
+    if (
+        alias is None or borrowed.in_event_loop()
+    ):  # which has no transaction, and in which Django refuses its connections
+        return client.run(request(client.store))
+    with borrowed.driver(alias, writes=False) as connection:
+        return client.store.run_on(connection, request(client.store))
+
+
+def now() -> datetime:
+    """The time of a submit. A sandbox has a clock of its own."""
+    real, sandbox = datetime.now(UTC), default.sandbox_of(None)
+    return real if sandbox is None else sandbox.store.adjust(real)  # type: ignore[attr-defined]
+
+
+def _store(call: Call, when: When, alias: str | None, options: Any) -> JobRef:
+    if alias is None:
+        return borrowed.client(None).submit(call, when, **options)
+    return submit(call, when, using=alias, **options)
+
+
+def _open_transactions() -> list[str]:
+    return [each.alias for each in connections.all(initialized_only=True) if borrowed.in_transaction(each)]
+
+
+def _apart(alias: str) -> UsageError:
+    return UsageError(
+        f"Django's database {alias!r} is not Rota's store, so a job cannot be part of its transaction: submit the job in "
+        'transaction.on_commit(...) with call.submit(), or set ROTA["DATABASE"] if it is the same database'
+    )

@@ -1,0 +1,107 @@
+"""Runs the tasks of `django.tasks` in a worker. Each task has a handler, and runs in a thread, also an async one."""
+
+from __future__ import annotations
+
+import traceback
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.utils import timezone
+from rota.contrib.django import task_results
+from rota.contrib.django.backend import RotaBackend
+from rota.contrib.django.tasks_api import backends, base, normalize_json, signals
+from rota.sched.base.errors import Superseded
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.policy import Retry
+from rota.workers import results
+from rota.workers.judge_attempt import DETAILS, judge
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+    from types import ModuleType
+
+    from rota.sched.handlers.app import App
+    from rota.workers.context import RunContext
+
+
+def register(app: App, modules: Iterable[ModuleType]) -> None:
+    """Gives an app a handler for each task that is imported, and makes its workers serve the QUEUES of the backends."""
+    for module in modules:  # `using(backend=...)` can bring the task of another backend here
+        for value in list(vars(module).values()):
+            if issubclass(type(value), base.Task):  # `isinstance` would evaluate Django's lazy objects
+                task_results.remember(value)
+    own = _own_backends()
+    for name, task in task_results.KNOWN.items() if own else ():
+        if not hasattr(app.handlers.get(name), "runs_task"):
+            backend = own.get(task.backend) or next(iter(own.values()))
+            queue = task.queue_name if task.backend in own else None
+            app.handler(name=name, queue=queue, **backend.handler_options)(_handler(name, backend.alias))
+    served = {app.name, *(handler.queue for handler in app.handlers.values())}
+    for queue in sorted({queue for backend in own.values() for queue in backend.queues} - served):
+        app.handler(name=f"queue-{queue}"[:100], queue=queue, retry=Retry(attempts=1))(_declare_queue)
+
+
+def _own_backends() -> dict[str, RotaBackend]:
+    found = {}
+    for alias in backends:
+        with suppress(ImproperlyConfigured):  # Django reports it when code uses that backend
+            found[alias] = backends[alias]
+    return {alias: backend for alias, backend in found.items() if isinstance(backend, RotaBackend)}
+
+
+def _declare_queue() -> None:
+    """A worker serves the queues of its handlers, and `using(queue_name=...)` can choose one that no task declares."""
+
+
+def _handler(name: str, alias: str) -> Callable[..., Any]:
+    def run_task(ctx: Any, args: Any = (), kwargs: Any = None, task: Any = None) -> Any:  # noqa: ARG001 - read from the row
+        return _run(ctx, task_results.KNOWN[name], alias)
+
+    run_task.runs_task = True  # type: ignore[attr-defined]
+    return run_task
+
+
+def _run(ctx: RunContext, task: Any, alias: str) -> Any:
+    attempt, pools = ctx._attempt, ctx._pools  # noqa: SLF001
+    row = pools.run(task_results.find(pools.store, ctx.job_id, ("run",), attempt.run.key.scheduled_for))
+    if row is None or row["fence"] != ctx.fence:
+        raise Superseded(f"run {attempt.run.key} was taken from attempt {ctx.attempt}")
+    result = task_results.result_of(task, row, alias)
+    sender = type(backends[result.backend if result.backend in backends else alias])
+    try:
+        signals.task_started.send(sender, task_result=result)
+        context = [base.TaskContext(task_result=result)] if task.takes_context else []
+        value = _storable(ctx, task.call(*context, *result.args, **result.kwargs))
+    except BaseException as error:
+        cause = error.__cause__ if isinstance(error, _UnstorableError) else error
+        path = f"{type(cause).__module__}.{type(cause).__qualname__}"
+        vars(error)[DETAILS] = {"class": path, "worker": str(row["owner"]), "begun_at": row["begun_at"]}
+        if judge(attempt, None, error, 0.5).kind in {"dead", "cancelled", "completed"}:
+            trace = "".join(traceback.format_exception(error))
+            result.errors.append(base.TaskError(exception_class_path=path, traceback=trace))
+            _finish(sender, result, base.TaskResultStatus.FAILED)  # inside `except`, where receivers find the error
+        raise
+    task_results.change(result, _return_value=value)
+    _finish(sender, result, base.TaskResultStatus.SUCCESSFUL)
+    return value
+
+
+class _UnstorableError(NoRetry):
+    """Another attempt would repeat the work of the task, and return the same kind of value."""
+
+
+def _storable(ctx: RunContext, value: Any) -> Any:
+    try:
+        value = normalize_json(value)
+        if reason := results.stored(ctx._attempt.handler.returns, value)[1]:  # noqa: SLF001
+            raise ValueError(reason)  # noqa: TRY301 - as the errors of `normalize_json`
+    except (TypeError, ValueError, RecursionError) as error:
+        raise _UnstorableError(f"the task has returned a value that cannot be stored: {error}") from error
+    return value
+
+
+def _finish(sender: type, result: Any, status: Any) -> None:
+    """A receiver that raises cannot change the outcome. Django logs its error."""
+    task_results.change(result, status=status, finished_at=timezone.now())
+    signals.task_finished.send_robust(sender, task_result=result)

@@ -1,0 +1,152 @@
+"""Converts between the tasks of `django.tasks` and Rota's jobs.
+
+A job has the arguments `args` and `kwargs` of its task, and `task` with the facts that history does not keep. Its handler is named
+after the task's path. Only tasks that this process has imported are known, so the store cannot make it import or call anything else.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import fields
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from django.conf import settings
+from django.utils import timezone
+from rota.contrib.django.tasks_api import base
+from rota.sched.base.ids import name_of_path
+from rota.sched.model.job import Call
+from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.views import Row, RowKind
+
+KNOWN: dict[str, Any] = {}
+"""The tasks that this process has imported, by the names of their handlers."""
+_STATUS = base.TaskResultStatus
+_KINDS: tuple[RowKind, ...] = ("job", "run", "dead", "history")
+
+
+def remember(task: Any) -> str:
+    """Adds a task to the known ones, and returns the name of its handler. Raises ValueError if another task has that name."""
+    name = name_of_path(task.module_path)
+    known = KNOWN.get(name)
+    if known is not None and known.module_path != task.module_path:
+        raise ValueError(f"it would have the same handler {name!r} as {known.module_path}: rename one of them")
+    if known is None or known.func is not task.func:
+        KNOWN[name] = task
+    return name
+
+
+def call_of(result: Any) -> Call:
+    """The call of a task that is being enqueued."""
+    task = result.task
+    facts = {"enqueued_at": aware(result.enqueued_at).isoformat(), "backend": result.backend}
+    if task.run_after is not None:
+        facts["run_after"] = aware(task.run_after).isoformat()
+    return Call(remember(task), {"args": result.args, "kwargs": result.kwargs, "task": facts}, task.queue_name)
+
+
+def aware(time: datetime) -> datetime:
+    """Without USE_TZ, Django's times are in its default zone."""
+    return time if timezone.is_aware(time) else timezone.make_aware(time, timezone.get_default_timezone())
+
+
+def local(time: datetime) -> datetime:
+    """The opposite of `aware`."""
+    return time if settings.USE_TZ else timezone.make_naive(time, timezone.get_default_timezone())
+
+
+def _time(text: str | None, earliest: str | None = None) -> datetime | None:
+    """The clock of the host that has enqueued a task can be ahead of the store's, but no task starts before it exists."""
+    return None if text is None else local(max(map(datetime.fromisoformat, (text, earliest or text))))
+
+
+@transaction(reads=True)
+def find(store: Store, job_id: str, kinds: tuple[RowKind, ...] = _KINDS, tick: str | None = None) -> Steps[Row | None]:
+    """The row of a job. It looks in the order in which jobs move, and twice, because a retry or redrive can move one back."""
+    for kind in kinds * 2:
+        for row in (yield from store.find(kind, Filter(jobs=[job_id], tick=tick, limit=1)).steps()).rows:
+            return _decoded(row)
+    return None
+
+
+def _decoded(row: Row) -> Row:
+    """Django's connections to Postgres return JSON as text."""
+    if not isinstance(row["args"], str):
+        return row
+    return row | {name: json.loads(row[name]) for name in ("args", "errors", "result") if row.get(name) is not None}
+
+
+def result_of(task: Any, row: Row, backend: str) -> Any:
+    """The TaskResult for the row of a job or run. `task` has the function."""
+    facts, status = row["args"].get("task") or {}, _status(row)
+    backend = facts.get("backend", backend)
+    failed = {each.get("attempt"): each for each in row.get("errors") or () if not each.get("interruption")}
+    attempts = row.get("attempt") or 0
+    workers = [failed.get(n + 1, {}).get("worker", "unknown") for n in range(attempts)]
+    if attempts and row.get("owner") is not None:
+        workers[-1] = str(row["owner"])
+    last = row.get("begun_at") or failed.get(attempts, {}).get("begun_at")
+    enqueued = facts.get("enqueued_at") or row["scheduled_for"]
+    result = base.TaskResult(
+        task=_copy(task, backend=backend, queue_name=row["queue"], run_after=_time(facts.get("run_after"))),
+        id=row.get("job_id") or row["id"],
+        status=status,
+        enqueued_at=_time(enqueued),
+        started_at=_time(failed.get(1, {}).get("begun_at") or last, enqueued),
+        last_attempted_at=_time(last, enqueued),
+        finished_at=_time(row.get("ended_at") or row.get("died_at"), enqueued) if status != _STATUS.RUNNING else None,
+        args=row["args"].get("args", []),
+        kwargs=row["args"].get("kwargs", {}),
+        backend=backend,
+        errors=_errors(row, status),
+        worker_ids=workers,
+    )
+    if status == _STATUS.SUCCESSFUL:
+        change(result, _return_value=row["result"])
+    return result
+
+
+def _status(row: Row) -> Any:
+    if row.get("late_result") == "pending":  # atomic() has committed, and the task has not returned yet
+        return _STATUS.RUNNING
+    if row.get("outcome") == "succeeded":
+        return _STATUS.FAILED if row["reason"] or row.get("late_result") else _STATUS.SUCCESSFUL
+    if "outcome" in row or "died_at" in row:
+        return _STATUS.FAILED
+    return _STATUS.RUNNING if row.get("state") == "running" else _STATUS.READY
+
+
+def _errors(row: Row, status: Any) -> list[Any]:
+    """The errors of the attempts. A task that has failed without raising one gets Rota's reason."""
+    raised = [each for each in row.get("errors") or () if not each.get("interruption")]
+    errors = [
+        base.TaskError(exception_class_path=each.get("class", "rota.RunFailed"), traceback=_traceback(each))
+        for each in raised
+    ]
+    if status == _STATUS.FAILED and not (raised and raised[-1].get("attempt") == row["attempt"]):
+        lost = row.get("outcome") == "succeeded"
+        reason = row["reason"] or ("its worker did not deliver the result" if lost else row.get("outcome"))
+        path = "rota.ResultLost" if lost else "rota.RunFailed"
+        errors.append(base.TaskError(exception_class_path=path, traceback=f"{path}: {reason}\n"))
+    return errors
+
+
+def _traceback(error: Row) -> str:
+    return str(error.get("traceback") or f"{error.get('type')}: {error.get('message')}\n")
+
+
+def _copy(task: Any, **changes: Any) -> Any:
+    """Copies a task without validating it, because the settings may have changed since it was enqueued."""
+    copy = object.__new__(type(task))
+    change(copy, **{each.name: getattr(task, each.name) for each in fields(task)} | changes)
+    return copy
+
+
+def change(frozen: Any, **values: Any) -> None:
+    """Sets fields of a Task or TaskResult, as Django's own backends do."""
+    for name, value in values.items():
+        object.__setattr__(frozen, name, value)

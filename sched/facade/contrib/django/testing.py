@@ -1,0 +1,156 @@
+"""A sandbox for the tests of a Django project.
+
+class Orders(TestCase):
+    def test_an_order_is_shipped(self):
+        sandbox = self.enterContext(Sandbox())
+        self.client.post("/orders/")
+        sandbox.run_due()
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import ExitStack
+from contextvars import copy_context
+from functools import partial
+from typing import TYPE_CHECKING, Any
+from unittest import mock
+
+import sqlalchemy as sa
+from asgiref.sync import AsyncToSync, SyncToAsync, async_to_sync
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from rota import testing
+from rota.contrib.django import borrowed, config, project
+from rota.contrib.django.handler_transaction import execute, open_transaction
+from rota.sched.base.errors import UsageError
+from rota.sched.handlers.context import CURRENT
+from rota.sched.store.sql import tables
+from rota.sched.store.transaction import Query, Steps
+from rota.sched.store.transaction import transaction as steps
+from rota.sched.store.user_writes import WriteFailed
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Sequence
+    from contextvars import Context as Variables
+    from datetime import datetime
+
+    from rota.sched.handlers.app import App
+    from rota.sched.model.job import NewJob
+    from rota.sched.store.user_writes import Write
+    from rota.testing import Ran
+
+__all__ = ["Sandbox"]
+
+
+class Sandbox(testing.Sandbox):
+    """A `rota.testing.Sandbox` whose handlers use Django's test database, and whose jobs follow Django's rollbacks.
+
+    Args:
+        app: the app whose jobs to run. Default: that of ROTA["APP"], with the handlers and tasks of all installed apps.
+        start: the time at the beginning. Default: now.
+        limits: False switches off the limits of the handlers.
+    """
+
+    def __init__(self, app: App | None = None, start: datetime | None = None, *, limits: bool = True) -> None:
+        if app is None:
+            app = project.load()
+        else:
+            project.add_tasks(app)
+        self._database = connections[config.store_alias() or DEFAULT_DB_ALIAS]
+        self._uncommitted: dict[str, list[str]] = {}
+        """The jobs of Django's open transaction, with the savepoints that were open at their submit."""
+        self._patches = ExitStack()
+        super().__init__(app, start, limits=limits)
+        for owner, name, wrapper in (
+            (self._store, "submit", self._note_jobs),
+            (self._store, "execute_writes", self._write),
+            (self._database, "savepoint_rollback", self._roll_back),
+            (self._database, "rollback", self._roll_back),
+            (self._database, "commit", self._commit),
+        ):
+            self._patches.enter_context(mock.patch.object(owner, name, partial(wrapper, getattr(owner, name))))
+
+    def close(self) -> None:
+        """Leaves the hooks of the worker, and removes the store."""
+        self._patches.close()
+        super().close()
+
+    def run_due(self) -> list[Ran]:
+        """Runs everything that is due now, and what it submits. Returns the attempts."""
+        if borrowed.in_event_loop():
+            raise UsageError(
+                "handlers cannot use Django's database in the event loop of an async test: await sync_to_async(sandbox.run_due)()"
+            )
+        return super().run_due()
+
+    # Rollbacks.
+
+    def _note_jobs(self, submit: Callable[..., Any], jobs: Sequence[NewJob], **options: Any) -> Any:
+        if connections[self._database.alias] is self._database and borrowed.in_transaction(self._database):
+            self._uncommitted |= {job.id: [*self._database.savepoint_ids] for job in jobs}
+        return submit(jobs, **options)
+
+    def _roll_back(self, roll_back: Callable[..., None], *savepoint: str) -> None:
+        roll_back(*savepoint)
+        if undone := [job for job, inside in self._uncommitted.items() if {*savepoint} <= {*inside}]:
+            for job in undone:
+                del self._uncommitted[job]
+            ctx = CURRENT.get()
+            block = ctx and open_transaction(ctx)
+            (block._drive if block else self.client.run)(_delete(undone))  # noqa: SLF001 - the block may be ending
+
+    def _commit(self, commit: Callable[[], None]) -> None:
+        commit()
+        self._uncommitted.clear()
+
+    # Handlers.
+
+    def _write(self, _: object, _connection: object, writes: Sequence[Write]) -> None:
+        """Executes the statements of `ctx.write` in Django's database, which has their tables."""
+        with transaction.atomic(self._database.alias) if writes else ExitStack():
+            for position, write in enumerate(writes):
+                try:
+                    execute(self._database, write)
+                except Exception as error:
+                    raise WriteFailed(position) from error
+
+    def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:
+        """Lets the test's thread serve the ORM's async methods, because only its connection sees the data of a TestCase."""
+        run = super()._await
+        if borrowed.in_event_loop():
+            return run(coroutine, variables)
+        own = copy_context() if variables is None else variables
+
+        async def beside_the_test() -> Any:
+            served = AsyncToSync.executors.current
+
+            async def handler() -> Any:
+                AsyncToSync.executors.current = served
+                try:
+                    return await coroutine
+                finally:
+                    AsyncToSync.executors.current = None
+
+            return await asyncio.to_thread(_outcome, run, handler(), own)
+
+        with mock.patch.dict(
+            vars(SyncToAsync.threadlocal)
+        ):  # asgiref would send later coroutines to the sandbox's idle loop
+            value, error = copy_context().run(async_to_sync(beside_the_test, force_new_loop=True))
+        if error is not None:
+            raise error
+        return value
+
+
+def _outcome(function: Callable[..., Any], *args: Any) -> tuple[Any, BaseException | None]:
+    """SystemExit and CancelledError of a handler must not reach the event loop of `async_to_sync`."""
+    try:
+        return function(*args), None
+    except BaseException as error:  # noqa: BLE001 - the caller raises it
+        return None, error
+
+
+@steps()
+def _delete(jobs: list[str]) -> Steps[None]:
+    yield Query(sa.delete(tables.job).where(tables.job.c.id.in_(jobs)))
+    yield Query(sa.delete(tables.key).where(tables.key.c.job_id.in_(jobs)))

@@ -1,0 +1,186 @@
+"""Django's test runner runs these, on Postgres and on SQLite (`test_django_project.py`)."""
+
+# ruff: noqa: PT027 - pytest does not run these
+from contextlib import suppress
+from datetime import timedelta
+
+from asgiref.sync import sync_to_async
+from django.db import transaction
+from django.test import TestCase, TransactionTestCase, override_settings
+from django.utils import timezone
+from django_tasks import default_task_backend, signals
+from django_tasks.exceptions import InvalidTaskError, TaskResultDoesNotExist
+from rota import RunFailed, UsageError, testing
+from rota.contrib.django import submit
+from rota.contrib.django.testing import Sandbox
+
+from django_till import jobs, tasks
+from django_till.app import app
+from django_till.models import Entry
+
+
+def entries():
+    return sorted(Entry.objects.values_list("text", flat=True))
+
+
+class WithoutSandbox(TestCase):
+    databases = ("default", "other")
+
+    def test_a_job_follows_the_transaction(self):
+        with suppress(ValueError), transaction.atomic():
+            jobs.note.call("a").submit(key="k")
+            dropped = tasks.echo.enqueue()
+            raise ValueError
+        assert not jobs.note.call("b").submit(key="k").duplicate
+        assert submit(jobs.note.call("b"), key="k").duplicate
+        self.assertRaises(TaskResultDoesNotExist, dropped.refresh)
+
+    async def test_async_code_submits_in_the_transaction_of_the_test(self):
+        await jobs.note.call("c").asubmit(key="k")
+        result = await tasks.echo.aenqueue(1)
+        assert await tasks.echo.aget_result(result.id) == result
+
+    def test_a_transaction_on_another_database_is_refused(self):
+        with self.assertRaisesMessage(UsageError, "transaction.on_commit"), transaction.atomic("other"):
+            jobs.note.call("a").submit()
+
+    def test_a_handler_is_a_plain_function(self):
+        assert jobs.note("a") == "a"
+        assert entries() == ["a"]
+
+    def test_a_result_needs_the_whole_id_of_a_task(self):
+        for text in (tasks.echo.enqueue().id[:18], "", 123, jobs.note.call("a").submit().id):
+            self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, text)
+
+    def test_a_priority_is_refused(self):
+        self.assertRaises(InvalidTaskError, tasks.echo.using, priority=1)
+
+    @override_settings(USE_TZ=False, TIME_ZONE="Asia/Tokyo")
+    def test_times_without_a_zone_come_back(self):
+        result = tasks.echo.using(run_after=timezone.now() + timedelta(hours=1)).enqueue()
+        assert tasks.echo.get_result(result.id) == result
+
+
+class WithCommits(TransactionTestCase):
+    def test_one_leaves_no_job_to_the_other(self):
+        assert not jobs.note.call("a").submit(key="committed").duplicate
+
+    test_the_other_leaves_none_either = test_one_leaves_no_job_to_the_other
+
+    async def test_async_code_can_read_a_result_without_await(self):
+        result = await tasks.echo.aenqueue()
+        assert tasks.echo.get_result(result.id) == result
+
+    def test_the_sandbox_follows_commits_and_rollbacks(self):
+        with Sandbox() as sandbox:
+            jobs.plain_transactions.call().submit()
+            jobs.everything.call().submit()
+            sandbox.run_due()
+        assert entries() == ["before%", "committed", "followed", "inside%", "model", "on commit", "submitted"]
+
+
+class Handlers(TestCase):
+    databases = ("default", "other")
+
+    def setUp(self):
+        self.sandbox = self.enterContext(Sandbox())
+
+    def test_an_async_handler_writes_in_the_transaction_of_the_test(self):
+        submit(jobs.in_task.call("a"))
+        assert [run.result for run in self.sandbox.run_due()] == ["a"]
+        assert entries() == ["a"]
+
+    async def test_an_async_test_runs_handlers_in_the_thread_of_the_orm(self):
+        await jobs.in_task.call("a").asubmit()
+        self.assertRaisesMessage(UsageError, "sync_to_async", self.sandbox.run_due)
+        await sync_to_async(self.sandbox.run_due)()
+        assert await Entry.objects.acount() == 1
+
+    def test_a_failed_attempt_leaves_nothing(self):
+        jobs.misuse.call("raise").submit()
+        assert [run.outcome for run in self.sandbox.run_due()] == ["dead"]
+        assert entries() == []
+
+    def test_a_rollback_frees_the_key(self):
+        with suppress(ValueError), transaction.atomic():
+            jobs.note.call("lost").submit(key="k")
+            raise ValueError
+        jobs.note.call("kept").submit(key="k")
+        self.sandbox.run_due()
+        assert entries() == ["kept"]
+
+    def test_a_write_that_escapes_gets_a_warning(self):
+        for alias, remedy in (("default", "django.atomic() in its place"), ("other", "safe to repeat")):
+            jobs.escapes.call(alias).submit()
+            with self.assertWarnsMessage(RuntimeWarning, remedy):
+                self.sandbox.run_due()
+
+    def test_the_plain_sandbox_works_too(self):
+        with testing.Sandbox(app) as sandbox:
+            jobs.in_steps.call().submit()
+            sandbox.advance("1m")
+        assert entries() == ["step 0", "step 1", "step 2"]
+
+
+class Tasks(TestCase):
+    def setUp(self):
+        self.sandbox, self.sent = self.enterContext(Sandbox()), []
+        for signal in (signals.task_enqueued, signals.task_started, signals.task_finished):
+            signal.connect(self.receive)
+            self.addCleanup(signal.disconnect, self.receive)
+
+    def receive(self, task_result, **_):
+        self.sent.append(task_result.status)
+
+    def ended(self, result):
+        self.sandbox.advance("1h")
+        result.refresh()
+        return result
+
+    def test_a_task_gets_its_arguments_and_returns_its_value(self):
+        result = tasks.echo.enqueue(1, (2, "Łódź"), args=None)
+        enqueued_at = result.enqueued_at
+        assert self.ended(result).return_value == [[1, [2, "Łódź"]], {"args": None}]
+        assert (result.enqueued_at, result.attempts, self.sent) == (enqueued_at, 1, ["READY", "RUNNING", "SUCCESSFUL"])
+        assert enqueued_at < result.started_at == result.last_attempted_at < result.finished_at
+
+    def test_an_async_task_sees_the_data_of_the_test(self):
+        jobs.write("a")
+        assert self.ended(tasks.count.enqueue()).return_value == 1
+
+    def test_a_task_waits_for_its_time_in_its_queue(self):
+        result = tasks.echo.using(run_after=timezone.now() + timedelta(minutes=90), queue_name="slow").enqueue()
+        assert [self.ended(result).status, self.ended(result).status] == ["READY", "SUCCESSFUL"]
+        assert tasks.echo.get_result(result.id).task == result.task
+
+    def test_each_attempt_has_its_worker_and_its_error(self):
+        result = self.ended(tasks.succeeds_at.enqueue(3))
+        assert result.return_value == [result.id, 2]
+        assert [error.exception_class for error in result.errors] == [tasks.OutOfStockError] * 2
+        assert [worker.isdigit() for worker in result.worker_ids] == [True] * 3
+        assert result.started_at < result.last_attempted_at
+        assert self.sent == ["READY", "RUNNING", "RUNNING", "RUNNING", "SUCCESSFUL"]
+
+    def test_the_last_failure_is_logged_with_its_traceback(self):
+        with self.assertLogs("django_tasks", "ERROR") as logs:
+            result = self.ended(tasks.succeeds_at.enqueue(4))
+        assert (result.status, len(result.errors), len(logs.output)) == ("FAILED", 3, 1)
+        assert logs.output[0].endswith("OutOfStockError: 3")
+
+    def test_a_value_that_cannot_be_stored_fails_at_once(self):
+        for kind, error in (("object", TypeError), ("large", ValueError), ("nan", ValueError)):
+            result = self.ended(tasks.returns.enqueue(kind))
+            assert (result.status, [each.exception_class for each in result.errors]) == ("FAILED", [error])
+
+    def test_a_cancelled_task_has_failed_with_the_reason(self):
+        result = tasks.echo.enqueue()
+        self.sandbox.client.cancel(result.id, reason="not needed")
+        (error,) = self.ended(result).errors
+        assert (result.status, error.exception_class) == ("FAILED", RunFailed)
+        assert "not needed" in error.traceback
+
+    def test_a_task_commits_its_writes_with_its_completion(self):
+        self.sandbox.kill_worker()
+        tasks.record.enqueue("a")
+        assert len(self.sandbox.run_due()) == 2
+        assert entries() == ["a"]

@@ -1,0 +1,262 @@
+"""A Django project whose database is Rota's store: its migrations, its transactions in handlers, its tasks and its tests."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import psycopg
+import pytest
+from rota import Client, RunFailed
+from rota.sched.model.job import Call
+
+from tests.conftest import BOUND
+from tests.integration.conftest import Fleet
+from tests.waiting import until
+
+DJANGO = (sys.executable, "-P", "-m", "django")
+
+
+class Till:
+    """The project `django_till` on a database of Postgres, or else on a file."""
+
+    def __init__(self, folder, url=None):
+        self.folder, self.url = folder, url
+        self.store = url or f"sqlite:///{folder / 'till.db'}"
+        self.env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")} | {
+            "DJANGO_SETTINGS_MODULE": "django_till.settings",
+            "PYTHONPATH": str(Path(__file__).parent),
+            "TILL_DATABASE": url or str(folder / "till.db"),
+            "TILL_OTHER": str(folder / "other.db"),
+        }
+
+    def manage(self, *words, code=0, **env):
+        done = subprocess.run(
+            [*DJANGO, *words],
+            env=self.env | env,
+            cwd=self.folder,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=BOUND,
+        )
+        assert done.returncode == code, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def sql(self, text):
+        connection = psycopg.connect(self.url) if self.url else sqlite3.connect(self.folder / "till.db", timeout=BOUND)
+        with closing(connection), connection:
+            cursor = connection.execute(text)
+            return [row[0] for row in cursor] if cursor.description else None
+
+    def entries(self):
+        return sorted(self.sql(f"select text from {'public.' if self.url else ''}django_till_entry"))
+
+
+@pytest.fixture(params=["postgres", "sqlite"])
+def empty(request, tmp_path):
+    return Till(tmp_path, request.getfixturevalue("empty_store_url") if request.param == "postgres" else None)
+
+
+# Migrations, tests and settings.
+
+
+def test_migrate_creates_the_tables_and_catches_up_with_later_releases(empty):
+    assert "Rota's tables are at version" in empty.manage("migrate")
+    if empty.url:
+        empty.sql("drop schema rota cascade")
+        empty.manage("migrate")
+    else:
+        empty.sql("update rota_migration set version_num = '0002'")
+        empty.manage("migrate")
+        assert empty.sql("select version_num from rota_migration") > ["0002"]
+    assert "partitions" in empty.manage("rota", "status", "--json")
+    assert "Rota's tables" not in empty.manage("migrate", "--database", "other")
+
+
+def test_the_tests_of_a_project_pass_and_leave_its_own_store_alone(empty):
+    empty.manage("migrate")
+    assert "\nOK" in empty.manage(
+        "test", "--noinput", "django_till.checks", TILL_ROTA=json.dumps({"STORE": empty.store})
+    )
+    assert empty.sql(f"select name from {'rota.' if empty.url else 'rota_'}queue") == []
+
+
+def test_a_store_of_its_own_gets_jobs_only_outside_transactions(tmp_path):
+    till, store = Till(tmp_path), f"sqlite:///{tmp_path}/own.db"
+    till.env["ROTA_STORE"] = store
+    assert "Rota's tables" not in till.manage("migrate")
+    till.manage("rota", "migrate")
+    code = "from django.db import transaction; from django_till.jobs import note\nwith transaction.atomic(): "
+    assert "transaction.on_commit" in till.manage("shell", "-c", f"{code}note.call('lost').submit()", code=1)
+    till.manage("shell", "-c", f"{code}transaction.on_commit(note.call('kept').submit)")
+    with Client.open(store) as client:
+        assert [job["args"] for job in client.jobs()] == [{"text": "kept"}]
+
+
+@pytest.mark.parametrize(
+    ("setting", "remedy"),
+    [
+        ({"STORES": ""}, "has 'STORES': use STORE, BROKER"),
+        ({"DATABASE": "main"}, "give an alias of DATABASES (default, other)"),
+        ({"DATABASE": None}, 'set ROTA["STORE"]'),
+        ({"MODULES": "jobs"}, "give a list of names"),
+        ({"STORE": "postgresql://127.0.0.1:2/till"}, "if both are the same database"),
+    ],
+    ids=["key", "alias", "no store", "modules", "doubt"],
+)
+def test_the_system_check_gives_the_remedy_for_a_setting(tmp_path, setting, remedy):
+    assert remedy in Till(tmp_path, "postgresql://127.0.0.1:1/till").manage("check", TILL_ROTA=json.dumps(setting))
+
+
+def test_the_system_check_refuses_an_unknown_option_of_the_backend(tmp_path):
+    assert "use ATTEMPTS, TIMEOUT" in Till(tmp_path).manage("check", code=1, TILL_OPTIONS='{"RETRIES": 3}')
+
+
+# Handlers and tasks in `manage.py rota dev`.
+
+
+@pytest.fixture(scope="module", params=["postgres", "sqlite"])
+def running(request, tmp_path_factory):
+    url = request.getfixturevalue("module_store_url") if request.param == "postgres" else None
+    till = Till(tmp_path_factory.mktemp("till"), url)
+    for alias in ("default", "other"):
+        till.manage("migrate", "--run-syncdb", "--database", alias)
+    till.log = till.folder / "dev.log"
+    with till.log.open("w") as log, Client.open(till.store) as till.client:
+        env = till.env | {"ROTA_WEB": "127.0.0.1:0", "ROTA_LEASE": "60"}
+        process = subprocess.Popen([*DJANGO, "rota", "dev"], env=env, cwd=till.folder, stdout=log, stderr=log)
+        try:
+            until(lambda: till.client.run(till.client.store.handlers()), "the handlers", report=till.log.read_text)
+            yield till
+        finally:
+            process.kill()
+            process.wait()
+
+
+@pytest.fixture
+def till(running):
+    running.sql(f"delete from {'public.' if running.url else ''}django_till_entry")
+    return running
+
+
+def run(till, handler, **args):
+    """Runs a job and all that it submits. Returns its result."""
+    try:
+        return till.client.wait(till.client.submit(Call(handler, args, "till"), tenant="acme"), BOUND)
+    finally:
+        until(lambda: not (list(till.client.jobs()) or list(till.client.runs())), report=till.log.read_text)
+
+
+@pytest.mark.parametrize("handler", ["note", "in_task", "in_process", "in_thread"])
+def test_a_write_commits_with_the_completion(till, handler):
+    assert run(till, handler, text="a") == "a"
+    assert till.entries() == ["a"]
+
+
+def test_writes_jobs_and_callbacks_of_a_run_commit_together(till):
+    run(till, "everything")
+    until(lambda: "on commit" in till.entries(), "the job of the callback", report=till.log.read_text)
+    assert till.entries() == ["before%", "followed", "inside%", "model", "on commit", "submitted"]
+
+
+def test_a_job_joins_a_plain_transaction_of_a_handler(till):
+    run(till, "plain_transactions")
+    assert till.entries() == ["committed"]
+    assert [each["tenant"] for each in till.client.runs(history=True, arg={"text": "committed"})] == ["acme"]
+
+
+def test_each_step_commits_with_its_checkpoint(till):
+    run(till, "in_steps")
+    assert till.entries() == ["step 0", "step 1", "step 2"]
+
+
+def test_a_callback_that_fails_does_not_repeat_the_run(till):
+    run(till, "callback_fails")
+    assert till.entries() == ["once"]
+
+
+@pytest.mark.parametrize(
+    ("how", "reason"),
+    [
+        ("raise", "out of stock"),
+        ("swallow", "marked it for rollback"),
+        ("commit", "COMMIT is forbidden"),
+        ("twice", "can have only one"),
+        ("nested", "make it the outermost block"),
+        ("thread", "pass the handler's context"),
+        ("other", "is not the store of this worker"),
+    ],
+)
+def test_a_block_that_cannot_commit_leaves_nothing_and_fails_the_run(till, how, reason):
+    with pytest.raises(RunFailed, match=reason):
+        run(till, "misuse", how=how)
+    assert till.entries() == []
+
+
+def test_a_write_that_escapes_is_logged_once(till):
+    alias = "default" if till.url else "other"  # in SQLite, a second writer would wait for the first
+    for _ in range(2):
+        run(till, "escapes", alias=alias)
+    assert till.log.read_text().count(f"handler escapes writes to Django's database '{alias}'") == 1
+
+
+ENQUEUE = """
+import time
+from django_till.tasks import *
+results = [echo.using(queue_name="slow").enqueue(1, a=2), record.enqueue("a"), returns.enqueue("object")]
+for result in results:
+    while not result.is_finished:
+        time.sleep(0.05)
+        result.refresh()
+print(results[0].return_value, results[1].return_value, results[2].errors[0].exception_class_path, results[2].attempts)
+"""
+
+
+def test_a_worker_runs_tasks_in_all_queues_of_the_backend(till):
+    assert till.manage("shell", "-v0", "-c", ENQUEUE) == "[[1], {'a': 2}] a builtins.TypeError 1\n"
+    assert till.entries() == ["a"]
+
+
+# Faults, on servers.
+
+
+@pytest.fixture
+def waiting(store_url, broker_url, tmp_path):
+    """A fleet whose only worker has written an entry, and waits inside its transaction."""
+    till = Till(tmp_path, store_url)
+    till.manage("migrate", "--run-syncdb")
+    with closing(Fleet(store_url, broker_url, tmp_path)) as fleet, Client.open(store_url) as client:
+        fleet.program, fleet.env = (*DJANGO, "rota"), fleet.env | till.env
+        fleet.start("scheduler")
+        worker = fleet.start("worker")
+        job = client.submit(Call("waits", {"gate": str(tmp_path / "gate")}, "till"))
+        fleet.until("the write", (tmp_path / "gate.reached").exists)
+        yield till, fleet, worker, lambda: client.wait(job, BOUND)
+
+
+def test_a_worker_that_has_lost_its_run_cannot_commit(waiting):
+    till, fleet, old, wait = waiting
+    fleet.freeze(old)
+    new = fleet.start("worker")
+    wait()
+    (till.folder / "gate").touch()
+    old.send_signal(signal.SIGCONT)
+    open_ = "select count(*) from pg_locks where relation = 'django_till_entry'::regclass and database = (select oid from pg_database where datname = current_database())"
+    fleet.until("the end of its transaction", lambda: not fleet.value(open_))
+    assert till.entries() == [f"by {new.pid}"]
+
+
+def test_a_lost_connection_costs_no_attempt(waiting):
+    till, fleet, worker, wait = waiting
+    writer = "select pid from pg_stat_activity where datname = current_database() and query like 'INSERT INTO \"django_till%%'"
+    assert fleet.value(f"select pg_terminate_backend(({writer}), %s)", 10_000)
+    (till.folder / "gate").touch()
+    wait()
+    assert till.entries() == [f"by {worker.pid}"]
