@@ -16,6 +16,7 @@ import pytest
 from rota import Client, RunFailed
 from rota.sched.model.job import Call
 
+from tests import trust
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
 from tests.waiting import until
@@ -78,6 +79,24 @@ def test_migrate_creates_the_tables_and_catches_up_with_later_releases(empty):
         assert empty.sql("select version_num from rota_migration") > ["0002"]
     assert "partitions" in empty.manage("rota", "status", "--json")
     assert "Rota's tables" not in empty.manage("migrate", "--database", "other")
+
+
+def test_migrate_goes_on_if_the_user_may_not_migrate_rotas_tables(store_url, tmp_path):
+    setting = json.dumps({"STORE": trust.as_role("worker", store_url)})
+    till = Till(tmp_path, store_url)
+    assert "Run `rota migrate` as their owner" in till.manage("migrate", "--run-syncdb", TILL_ROTA=setting)
+    assert till.entries() == []
+
+
+def test_a_module_of_an_installed_app_that_cannot_be_imported_stops_the_worker(tmp_path):
+    till = Till(tmp_path)
+    (tmp_path / "broken" / "tasks").mkdir(parents=True)
+    for name, text in (("broken/__init__", ""), ("broken/tasks/__init__", ""), ("broken/tasks/mail", "import celery_")):
+        (tmp_path / f"{name}.py").write_text(text)
+    (tmp_path / "more.py").write_text("from django_till.settings import *\nINSTALLED_APPS += ['broken']")
+    path = f"{tmp_path}{os.pathsep}{till.env['PYTHONPATH']}"
+    output = till.manage("rota", "dev", code=2, DJANGO_SETTINGS_MODULE="more", PYTHONPATH=path)
+    assert "mail.py, line 1): fix it, or name other modules" in " ".join(output.split())
 
 
 def test_the_tests_of_a_project_pass_and_leave_its_own_store_alone(empty):
