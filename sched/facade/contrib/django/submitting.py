@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -97,10 +97,13 @@ def read(request: Callable[[Store], Transaction[T]]) -> T:
         ctx = CURRENT.get()
         return ((ctx and open_transaction(ctx)) or client).run(request(client.store))
     client = borrowed.client(alias := config.store_alias())
-    if (
-        alias is None or borrowed.in_event_loop()
-    ):  # which has no transaction, and in which Django refuses its connections
+    if alias is None:
         return client.run(request(client.store))
+    if (
+        borrowed.in_event_loop()
+    ):  # Django refuses its connections here. One that stays open would block the drop of a test database
+        with closing(client.store.link("client")) as link:
+            return link.run(request(client.store))
     with borrowed.driver(alias, writes=False) as connection:
         return client.store.run_on(connection, request(client.store))
 
