@@ -79,4 +79,5 @@ def test_a_worker_that_is_killed_after_its_write_credits_the_account_once(bank, 
     assert bank.until(lambda: shell(bank, show)["deposits"], "the statement") == [700]
     bank.until(lambda: not bank.run("python", "manage.py", "rota", "runs", "--json").stdout, "the end of all runs")
     assert shell(bank, "print(Account.objects.get().cents)") == 700
-    assert bank.log().count("We have credited") == 1
+    history = bank.run("python", "manage.py", "rota", "runs", "--history", "--json").stdout
+    assert [json.loads(line)["handler"] for line in history.splitlines()].count("statements-jobs-send_receipt") == 1
