@@ -69,6 +69,19 @@ def test_a_row_from_sql_equals_a_row_from_the_client(client, db, house, when, mo
     assert keys[0] == keys[1]
 
 
+@pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
+def test_a_delay_follows_the_calendar_as_in_postgres(client, db, house, zone):
+    delays = ["1 month", "2 months", "6 months", "1 year", "1 month 3 days 2 hours", "200 days"]
+    db.execute(f"set time zone '{zone}'")
+    jobs = [submit(db, after=delay) for delay in delays]
+    with psycopg.connect(house.bed.url) as rows:
+        rows.execute(f"set time zone '{zone}'")
+        for job, delay in zip(jobs, delays, strict=True):
+            sql = "select scheduled_for, created_at + %s::interval from rota.job where id = %s"
+            due, expected = rows.execute(sql, [delay, job]).fetchone()
+            assert due == expected, delay
+
+
 def test_a_key_is_shared_with_the_client(client, db):
     job = client.submit(Call("send", ARGS, "mail"), key="k").id
     assert submit(db, args=ARGS, key="k") == job

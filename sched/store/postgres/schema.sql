@@ -425,7 +425,7 @@ create function rota.submit(
 declare
   moment constant timestamptz := clock_timestamp();
   delay constant float8 := extract(epoch from submit.after);
-  due constant timestamptz := coalesce(submit.at, moment + make_interval(secs => coalesce(delay, 0)));
+  due constant timestamptz := coalesce(submit.at, moment + submit.after, moment);
   job constant uuid := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
     placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex');
   short_name constant text := substring(submit.handler from '[^.]*$');
@@ -444,7 +444,7 @@ begin
       message = 'args have more than 65536 bytes of JSON: store them elsewhere and pass a reference';
   elsif submit.at is not null and delay is not null then
     raise exception using errcode = 'invalid_parameter_value', message = 'a job runs either at a time or after a delay: give one of them';
-  elsif delay < 0 or due < '0001-01-01 00:00+00' or due >= '10000-01-01 00:00+00' then
+  elsif (delay is not null and due < moment) or due < '0001-01-01 00:00+00' or due >= '10000-01-01 00:00+00' then
     raise exception using errcode = 'invalid_parameter_value',
       message = concat('the job would run at ', due, ': give a time from the year 1 to 9999, or a delay that is not negative');
   elsif submit.tenant !~ '^[A-Za-z0-9_-]{1,100}$' then
@@ -511,6 +511,6 @@ end $$;
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0201');
+insert into rota.migration values ('0202');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant
