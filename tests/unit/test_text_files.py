@@ -1,0 +1,70 @@
+"""Text files are read as people save them."""
+
+import gzip
+import io
+
+import pytest
+from rota.cli import text_files
+from rota.sched.base.errors import UsageError
+
+LINES = ["name,city", "Zoë,Łódź \u2028 😀", "", "last"]
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(data, *args, **options):
+        (tmp_path / "saved").write_bytes(data)
+        return list(text_files.lines(str(tmp_path / "saved"), *args, **options))
+
+    return read
+
+
+@pytest.mark.parametrize("block", [1, 5, 65536])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"], ids=["lf", "crlf", "cr"])
+@pytest.mark.parametrize("mark", ["", "\ufeff"], ids=["plain", "marked"])
+@pytest.mark.parametrize("codec", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+def test_every_form_of_unicode_gives_the_same_lines(read, monkeypatch, codec, mark, end, block):
+    monkeypatch.setattr(text_files, "_BLOCK", block)
+    assert read((mark + end.join(LINES)).encode(codec)) == LINES
+    assert read((mark + end.join(LINES) + end).encode(codec), ends=True) == [line + end for line in LINES]
+
+
+def test_a_code_page_is_never_guessed(read):
+    data = "one\ncafé 5 €\n".encode("cp1252")
+    with pytest.raises(UsageError, match=r"saved, line 2: the byte E9 .* --encoding cp1252 .* 'café 5 €'"):
+        read(data)
+    assert read(data, "Windows-1252") == read(data, "latin1") == ["one", "café 5 €"]
+    assert [bool(text_files.undecoded(line)) for line in read(data, strict=False)] == [False, True]
+
+
+def test_a_byte_order_mark_overrides_the_option(read):
+    assert read("é".encode("utf-8-sig"), "cp1252") == read("é".encode("utf-16-le"), "utf-16") == ["é"]
+
+
+def test_joined_files_and_the_end_mark_of_dos_leave_nothing_in_the_text(read):
+    assert read("a\n".encode("utf-8-sig") + "b\r\n\x1a".encode("utf-8-sig")) == ["a", "b"]
+    assert read(b"") == []
+
+
+@pytest.mark.parametrize(
+    ("data", "encoding", "message"),
+    [
+        (b"PK\x03\x04\x14\x00", None, "is a workbook"),
+        (gzip.compress(b"a", mtime=0), None, "zcat"),
+        (b"one\ntw\0o", None, "line 2: it has a zero byte"),
+        ("one\ntwo".encode("utf-16")[:-1], None, "line 2: the byte"),
+        (b"one", "klingon", "--encoding is 'klingon'"),
+        (b"one", "base64", "--encoding is 'base64'"),
+    ],
+    ids=["xlsx", "gzip", "zero", "cut", "unknown", "binary"],
+)
+def test_a_refusal_names_its_cause(read, data, encoding, message):
+    with pytest.raises(UsageError, match=message):
+        read(data, encoding)
+
+
+def test_a_dash_is_stdin_and_a_missing_file_is_named(monkeypatch, tmp_path):
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("é\r\n".encode("utf-16"))))
+    assert list(text_files.lines("-")) == ["é"]
+    with pytest.raises(UsageError, match="missing: No such file"):
+        list(text_files.lines(str(tmp_path / "missing")))
