@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
-from rota.sched.client.plans import BATCH, all_or_none
+from rota.sched.client.plans import BATCH, all_or_none, undone_if_refused
 from rota.sched.model.parent import PARENT
 from rota.sched.model.request import REASON_LIMIT, new_job, new_jobs
 from rota.sched.store.transaction import run_awaited, run_now
@@ -76,7 +76,7 @@ class RunContext:
         attempt, run = self._attempt, self._attempt.run
         policy = attempt.policy.retrying(attempt.handler.retry)
         age = run.schedule_lag + run.queue_lag + time.monotonic() - attempt.began
-        return run.attempt >= policy.attempts or policy.over(age + policy.delay(run.attempt, 0.0))
+        return run.attempt >= policy.attempts or policy.over(age)
 
     @property
     def tenant(self) -> str | None:
@@ -177,7 +177,7 @@ class RunContext:
         submits = [
             self._pools.store.submit(jobs[n : n + BATCH], own_transaction=own) for n in range(0, len(jobs), BATCH)
         ]
-        for txn in map(all_or_none, submits) if own or not submits else [all_or_none(*submits)]:
+        for txn in map(all_or_none, submits) if own or len(jobs) < 2 else [undone_if_refused(all_or_none(*submits))]:
             refs += yield getattr(via, method)(txn)
         return refs
 

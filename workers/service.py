@@ -78,7 +78,7 @@ def run_worker(
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
     another store. Later, the worker waits until both are usable again.
     """
-    default.use_store(settings.store)
+    default.use_store(settings.store, app)
     worker = Worker(settings, app, prepare, parent)
     gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:

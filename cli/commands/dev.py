@@ -79,6 +79,7 @@ def dev(
 
     before = _sources()
     try:
+        found = replace(found, app=_same_file(found.app, load_app(found.app)))
         loaded = load_app(found.app)
     except UsageError as error:
         if not os.environ.get(AGAIN):
@@ -103,14 +104,27 @@ def dev(
 
 
 def _reference(app: str | None) -> str | None:
-    """The app as MODULE:ATTRIBUTE. Puts the folder of a file on the import path."""
+    """The app as MODULE:ATTRIBUTE. A file in a package gets its dotted name. Puts its folder on the import path."""
     if app is None or not app.endswith(".py"):
         return app if app is None or ":" in app else f"{app}:app"
     path = Path(app).resolve()
     if not path.is_file():
         raise UsageError(f"there is no file {app}: give the file that has your app, or MODULE:app")
-    sys.path.insert(0, str(path.parent))
-    return f"{path.stem}:app"
+    top = next(folder for folder in path.parents if not (folder / "__init__.py").exists())
+    sys.path[:0] = dict.fromkeys([str(top), str(path.parent)])
+    return f"{'.'.join(path.relative_to(top).with_suffix('').parts).removesuffix('.__init__')}:app"
+
+
+def _same_file(reference: str, app: App) -> str:
+    """If the project imports the file of its app under another name, that copy has the handlers of the other modules."""
+    module, _, attribute = reference.partition(":")
+    file = getattr(sys.modules[module], "__file__", None)
+    for name, other in list(sys.modules.items()):
+        if file and getattr(other, "__dict__", {}).get("__file__") == file:
+            twin = getattr(other, attribute, app)
+            if len(twin.handlers) > len(app.handlers):
+                return f"{name}:{attribute}"
+    return reference
 
 
 def _store_of(app: App) -> str:

@@ -7,12 +7,14 @@ and the store of this process.
 from __future__ import annotations
 
 import atexit
+import logging
 import os
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.masks import mask
 from rota.sched.base.urls import check_url
 from rota.sched.client.client import AsyncClient, Client
 from rota.sched.handlers.context import current_run
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
     from rota.sched.handlers.context import Context
     from rota.sched.model.job import Call, JobRef, Origin
     from rota.sched.timing.schedule import When
+
+log = logging.getLogger(__name__)
 
 
 class Clients(NamedTuple):
@@ -59,9 +63,16 @@ class _Process:
 _process = _Process()
 
 
-def use_store(url: str) -> None:
-    """Puts a store in the place of ROTA_STORE. A worker names its own, which it may have got from `--store`."""
+def use_store(url: str, app: Origin | None = None) -> None:
+    """Puts a store in the place of ROTA_STORE. A worker names its own, which it may have got from `--store`, and its app."""
     _process.store = url
+    if app is not None and (own := _own_store(app)) and mask(own) != mask(url):
+        log.warning(
+            "app %s submits its jobs to %s, but this worker takes jobs from %s: unless both are one database, change one of them",
+            app.name,
+            mask(own),
+            mask(url),
+        )
 
 
 def use_framework(

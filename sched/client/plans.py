@@ -14,7 +14,7 @@ from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, Un
 from rota.sched.base.ids import id_range, split_run
 from rota.sched.client.explain import explain
 from rota.sched.client.show import showing
-from rota.sched.store.transaction import Transaction
+from rota.sched.store.transaction import Query, Transaction
 from rota.sched.store.views import JobView
 
 if TYPE_CHECKING:
@@ -126,6 +126,23 @@ def all_or_none(*submits: Transaction[list[JobRef | Refused]]) -> Transaction[li
         return refs
 
     return submits[0].with_steps(steps)
+
+
+def undone_if_refused(txn: Transaction[T]) -> Transaction[T]:
+    """For a request within a handler's transaction, which goes on if the handler catches the refusal."""
+
+    def steps() -> Steps[T]:
+        yield Query("savepoint rota_jobs")
+        try:
+            value = yield from txn.steps()
+        except Refused:
+            yield Query("rollback to savepoint rota_jobs")
+            yield Query("release savepoint rota_jobs")
+            raise
+        yield Query("release savepoint rota_jobs")
+        return value
+
+    return txn.with_steps(steps)
 
 
 def _how_to_repeat(jobs: Sequence[NewJob]) -> str:

@@ -72,9 +72,10 @@ class Context(Protocol):
 
     @property
     def is_last_attempt(self) -> bool:
-        """True if the retry policy allows no attempt after this one.
+        """True if this attempt uses up the `attempts` of the retry policy, or `retry_for` has passed.
 
-        A run can also die earlier, for example from an exception that is not retried. `on_dead` hears of every death.
+        An attempt that does not count is still repeated: after a snooze, a lost worker, or an error that a breaker covers. And a run
+        can die earlier, for example from an exception that is not retried. Only `on_dead` hears of each death exactly once.
         """
 
     @property

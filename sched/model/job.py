@@ -107,7 +107,7 @@ class _OfApp(_Typed):
 
 @dataclass(frozen=True, slots=True)
 class Call(_OfApp):
-    """A handler and its arguments, ready to be submitted. If `queue` is None, the job goes to the handler's own queue."""
+    """A handler and its arguments, ready to be submitted. `handler.call(...)` makes one. One that you make yourself needs a `queue`."""
 
     handler: str
     args: dict[str, Any]

@@ -49,8 +49,8 @@ class Retry:
     base: float | str = 2.0
     cap: float | str = 3600.0
     retry_for: float | str | None = None
-    on: Errors = (BaseException,)
-    never: Errors = ()
+    on: Errors | type[BaseException] = (BaseException,)
+    never: Errors | type[BaseException] = ()
 
     def __post_init__(self) -> None:
         check_count(self.attempts, "Retry attempts")

@@ -246,3 +246,27 @@ def test_a_missing_file_is_refused(tmp_path):
     assert "there is no file none.py" in done.stderr
     with pytest.raises(RotaError, match="needs a file"):
         Client.open("sqlite://")
+
+
+@pytest.mark.parametrize(
+    ("init", "imported"), [(True, "shop.background"), (False, "shop.background"), (True, "background")]
+)
+def test_a_file_in_a_package_has_the_handlers_of_the_other_modules(tmp_path, init, imported):
+    files = {
+        "background.py": "from rota import App\napp = App('shop')\napp.discover('shop', modules='jobs')\n",
+        "jobs.py": f"from {imported} import app\n@app.handler\ndef one(): ...\n",
+    }
+    (tmp_path / "shop").mkdir()
+    for name, text in (files | ({"__init__.py": ""} if init else {})).items():
+        (tmp_path / "shop" / name).write_text(text)
+    env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")}
+    command = [str(ROOT / ".venv/bin/rota"), "dev", "shop/background.py"]
+    with (
+        (tmp_path / "log").open("ab") as log,
+        subprocess.Popen(command, cwd=tmp_path, env=env, stdout=log, stderr=log) as dev,
+    ):
+        try:
+            said = until(lambda: "runs with" in (text := (tmp_path / "log").read_text()) and text)
+        finally:
+            dev.terminate()
+    assert f"{imported}:app runs with 1 handler" in said

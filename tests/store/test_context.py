@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 import psycopg
 import pytest
 import sqlalchemy as sa
-from rota import App
-from rota.sched.base.errors import Refused, Superseded, Unreachable
+from rota import App, Submission
+from rota.sched.base.errors import Conflict, Refused, Superseded, Unreachable
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.model.request import JSON_LIMIT
 from rota.workers.attempt import Attempt, DeliveredRun
@@ -234,3 +234,21 @@ async def test_all_attempts_of_a_run_have_the_same_idempotency_key(house):
         key = ctx.idempotency_key
         attempt.run = attempt.run._replace(attempt=2, fence=attempt.run.fence + 1)
         assert ctx.idempotency_key == key == str(attempt.delivered.key)
+
+
+@FORMS
+async def test_many_jobs_of_which_one_is_refused_leave_nothing_in_the_transaction(house, form):
+    items = [send.call(1), Submission(send.call(2), key="taken"), send.call(3)]
+
+    def submit(_):
+        with pytest.raises(Conflict):
+            ctx.submit_many(items)
+
+    async def asubmit(_):
+        with pytest.raises(Conflict):
+            await ctx.asubmit_many(items)
+
+    async with context(house) as (ctx, _):
+        house.submit(house.job(key="taken"))
+        await write(ctx, form, asubmit if form.startswith("async") else submit)
+    assert (house.stored(), effects(house)) == (1, 1)

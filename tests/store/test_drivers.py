@@ -389,3 +389,29 @@ def test_an_sqlite_transaction_that_has_read_an_old_state_gets_the_remedy(place,
         with pytest.raises(sqlite3.OperationalError, match="BEGIN IMMEDIATE"):
             client.submit(send.call(), connection=connection)
         assert connection.in_transaction
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
+async def test_a_listener_of_an_async_session_submits_in_its_transaction(store_url, driver):
+    engine = create_async_engine(store_url.replace("postgresql:", f"postgresql+{driver}:"))
+    with Client.open(store_url) as client:
+        async with AsyncSession(engine) as session:
+            for value, end in ((1, session.rollback), (2, session.commit)):
+                await session.run_sync(lambda own, value=value: client.submit(send.call(value), connection=own))
+                await end()
+        await engine.dispose()
+        assert [job["args"] for job in client.jobs()] == [{"value": 2}]
+
+
+@on_drivers("asyncpg", "psycopg2", "psycopg", "sqlite3", "mariadb-session")
+async def test_a_connection_to_another_store_gets_one_warning(place, driver, caplog, tmp_path):
+    url = place.engine.url.set(drivername=place.engine.name, database=f"{tmp_path.name}-other")
+    async with calling(place, driver) as app:
+        await app("submit", send.call())
+        assert caplog.messages == []
+        app.client = type(app.client).open(url.render_as_string(hide_password=False))
+        for _ in range(2):
+            await app("submit", send.call())
+    (message,) = caplog.messages
+    assert "a job goes to the database of its connection" in message

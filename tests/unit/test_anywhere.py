@@ -224,7 +224,7 @@ def test_wrong_hooks_and_meta_for_a_schedule_are_refused():
 
 @pytest.mark.parametrize(
     ("retry", "expected"),
-    [(None, [False, False, True]), ({"attempts": 1}, [True]), ({"base": 3600, "retry_for": 600}, [True])],
+    [(None, [False, False, True]), ({"attempts": 1}, [True]), ({"retry_for": 0.000_001}, [True])],
     ids=["handler", "job", "retry_for"],
 )
 def test_a_handler_knows_its_last_attempt(retry, expected):
@@ -254,3 +254,16 @@ def test_an_async_request_waits_in_line_no_longer_than_its_time_limit(stores):
             errors = asyncio.run(five())
     assert [type(error) for error in errors] == [Unreachable] * 5
     assert stored(stores[0]) == 0
+
+
+def test_a_worker_warns_if_its_app_submits_to_another_store(stores, caplog):
+    for own in (None, stores[0], stores[1]):
+        default.use_store(stores[0], shop(store=own)[0])
+    (record,) = caplog.records
+    assert f"app shop submits its jobs to {stores[1]}, but this worker" in record.message
+
+
+def test_a_sandbox_refuses_what_is_surely_no_connection():
+    app, note = shop()
+    with Sandbox(app), pytest.raises(UsageError, match=r"connection is a builtins\.str"):
+        note.call().submit(connection="db")

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import logging
+from functools import lru_cache
 from typing import Any
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
+
+log = logging.getLogger(__name__)
 
 _NAMES = {
     **dict.fromkeys(("postgresql", "postgres", "psycopg", "psycopg2", "asyncpg"), "Postgres"),
@@ -53,6 +57,20 @@ def wrong_connection(connection: object, wanted: str, url: str, *, awaited: bool
 def _is_async(connection: object, kind: type) -> bool:
     wrapped = isinstance(connection, AsyncConnection | AsyncSession | async_scoped_session)
     return wrapped or kind.__module__.startswith(("async", "aio")) or kind.__name__.startswith("Async")
+
+
+@lru_cache(maxsize=100)
+def warn_of_other_store(database: str, url: str) -> None:
+    """Warns once of a connection to a database of another name than the store's, which has tables of Rota, too.
+
+    That is no error: a pooler can give a database another name, and a program may have one store for each shard.
+    """
+    log.warning(
+        "connection is one to %s, but the store is %s: a job goes to the database of its connection, and only workers of that "
+        "database run it",
+        database,
+        url,
+    )
 
 
 def without_tables(error: NotMigrated, url: str, database: str = "") -> NotMigrated:

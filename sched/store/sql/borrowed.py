@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
-from rota.sched.store.common.wrong_connection import other_database, without_tables, wrong_connection
+from rota.sched.store.common.wrong_connection import (
+    other_database,
+    warn_of_other_store,
+    without_tables,
+    wrong_connection,
+)
 from rota.sched.store.sql.bare_sqlite import wrapped
 from rota.sched.store.sql.link import drive, is_contention, translate
 from sqlalchemy import exc
@@ -76,6 +81,8 @@ def _step(connection: sa.Connection, txn: Transaction[T], url: str) -> T:
     if txn.dry:
         connection.exec_driver_sql(_UNDO)
     connection.exec_driver_sql(_KEEP)
+    if other := _other_file(connection, url) or _other_name(connection, url):
+        warn_of_other_store(other, url)
     return value
 
 
@@ -95,6 +102,12 @@ def _other_file(connection: sa.Connection, url: str) -> str:
         return ""
     file: str = connection.exec_driver_sql("pragma database_list").all()[0][2]
     return "" if not file or Path(file).resolve() == Path(sa.make_url(url).database or "").resolve() else file
+
+
+def _other_name(connection: sa.Connection, url: str) -> str:
+    """The database of a connection to a server, unless that has the name of the store's."""
+    name = connection.engine.url.database
+    return name if name and connection.dialect.name != "sqlite" and name != sa.make_url(url).database else ""
 
 
 def _save(connection: sa.Connection) -> None:

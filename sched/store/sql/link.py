@@ -190,7 +190,7 @@ def drive(connection: sa.Connection, steps: Steps[T]) -> T:
     try:
         query: Any = next(steps)
         while True:
-            result = connection.execute(query.sql, query.params)
+            result = connection.execute(sa.text(query.sql) if type(query.sql) is str else query.sql, query.params)
             query = steps.send(list(result) if result.returns_rows else [()] * max(0, result.rowcount))
     except StopIteration as done:
         value: T = done.value

@@ -43,7 +43,7 @@ class SandboxStore(SqlStore):
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
         """Raises UsageError for an engine and for an async connection of SQLAlchemy, as every store does."""
         connection = connection() if _is(connection, scoped_session) else connection  # type: ignore[operator]
-        if _is(connection, sa.Engine, *_AWAITED) or self._is_own(connection):
+        if _is(connection, sa.Engine, *_AWAITED) or _is_none(connection) or self._is_own(connection):
             return super().run_on(connection, txn)
         if not _is(connection, Session, sa.Connection):
             return self.run_together([txn])
@@ -57,7 +57,7 @@ class SandboxStore(SqlStore):
     async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
         """The asyncio twin of `run_on`."""
         given: Any = connection() if _is(connection, async_scoped_session) else connection  # type: ignore[operator]
-        if _is(given, AsyncEngine, *_BLOCKING):
+        if _is(given, AsyncEngine, *_BLOCKING) or _is_none(given):
             return await super().arun_on(given, txn)
         if _is(given, AsyncSession, AsyncConnection):
             answer: T = await given.run_sync(self.run_on, txn)
@@ -97,6 +97,11 @@ class SandboxStore(SqlStore):
 def _is(value: object, *kinds: type) -> bool:
     """Unlike `isinstance`, this is false for a mock with a `spec`."""
     return issubclass(type(value), kinds)
+
+
+def _is_none(value: object) -> bool:
+    """Whether a value is surely no connection, nor a stand-in for one."""
+    return _is(value, str, int, dict, list, tuple) or type(value).__name__.endswith("Pool")
 
 
 class _Pending:

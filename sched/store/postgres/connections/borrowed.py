@@ -6,12 +6,14 @@ The connection is one of psycopg, psycopg2 or asyncpg (`other_drivers.py`), bare
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, TypeVar
+from urllib.parse import unquote
 
 import psycopg
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
-from rota.sched.store.common.wrong_connection import unwrapped, without_tables, wrong_connection
+from rota.sched.store.common.wrong_connection import unwrapped, warn_of_other_store, without_tables, wrong_connection
 from rota.sched.store.postgres.connections.link import PlainRows, driving, is_temporary, translate
 from rota.sched.store.postgres.connections.other_drivers import AsyncpgRows, Psycopg2Rows, as_psycopg, is_of
 from rota.sched.store.transaction import run_awaited, run_now
@@ -37,10 +39,25 @@ def run_on(connection: object, txn: Transaction[T], url: str) -> T:
     if isinstance(connection, (Session, scoped_session)):
         connection = connection.connection()
     try:
+        if isinstance(connection, sa.Connection) and connection.dialect.is_async:
+            with suppress(sa.exc.MissingGreenlet):  # outside `run_sync` and the listeners of an async session
+                return _from_sync_side(connection, txn, url)
         return run_now(_step(_borrow(connection, url), txn, url))
     except Exception as error:
         _raise_for_sqlalchemy(connection, error)
         raise
+
+
+def _from_sync_side(connection: sa.Connection, txn: Transaction[T], url: str) -> T:
+    """Runs a transaction on the synchronous side of an async connection, as ORM listeners get it."""
+    connection.exec_driver_sql("select 1")  # SQLAlchemy begins in asyncpg only with its first statement
+
+    async def run(driver: object) -> T:
+        return await run_awaited(_step(await _borrow_async(driver, url), txn, url))
+
+    adapter: Any = connection.connection.dbapi_connection
+    value: T = adapter.run_async(run)
+    return value
 
 
 async def run_on_async(connection: object, txn: Transaction[T], url: str) -> T:
@@ -77,7 +94,14 @@ def _step(connection: Borrowed, txn: Transaction[T], url: str) -> Work[T]:
     if txn.dry:
         yield connection.command(_UNDO)
     yield connection.command(_KEEP)
+    if (name := _database(url)) and connection.database not in {None, name}:
+        warn_of_other_store(connection.database, url)
     return value
+
+
+@lru_cache(maxsize=100)
+def _database(url: str) -> str:
+    return unquote(url.partition("://")[2].partition("/")[2].partition("?")[0])
 
 
 _HOW_TO_BEGIN = {

@@ -361,6 +361,11 @@ class PlainRows:
         return bool(connection.autocommit and connection.pgconn.transaction_status == TransactionStatus.IDLE)
 
     @property
+    def database(self) -> str | None:
+        name: bytes = self._cursor.connection.pgconn.db
+        return name.decode(errors="replace")
+
+    @property
     def date_style(self) -> str | None:
         style: bytes | None = self._cursor.connection.pgconn.parameter_status(b"DateStyle")
         return None if style is None else style.decode()

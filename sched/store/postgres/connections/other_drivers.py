@@ -87,6 +87,11 @@ class Psycopg2Rows(_Text):
         style: str | None = self._connection.get_parameter_status("DateStyle")
         return style
 
+    @property
+    def database(self) -> str | None:
+        name: str | None = self._connection.info.dbname
+        return name
+
     def execute(self, sql: str, params: Any = None) -> Self:
         extensions = sys.modules["psycopg2.extensions"]
         with self._connection.cursor(cursor_factory=extensions.cursor) as cursor:
@@ -129,6 +134,12 @@ class AsyncpgRows(_Text):
     @property
     def date_style(self) -> str | None:
         return getattr(self._connection.get_settings(), "DateStyle", None)
+
+    @property
+    def database(self) -> str | None:
+        return getattr(
+            getattr(self._connection, "_params", None), "database", None
+        )  # asyncpg has no public name for it
 
     async def execute(self, sql: str, params: Any = None) -> Self:
         filled = self._filled(sql, params)
