@@ -48,6 +48,7 @@ class _Framework(NamedTuple):
     submit: Callable[..., JobRef]
     asubmit: Callable[..., Awaitable[JobRef]]
     joins: Callable[[Context], bool]
+    clients: Callable[[], Clients]
 
 
 @dataclass
@@ -78,13 +79,15 @@ def use_store(url: str, app: Origin | None = None) -> None:
 def use_framework(
     submit: Callable[..., JobRef],
     asubmit: Callable[..., Awaitable[JobRef]],
-    joins: Callable[[Context], bool] = lambda _: False,
+    joins: Callable[[Context], bool],
+    clients: Callable[[], Clients],
 ) -> None:
     """Lets a framework submit in its own transactions. Both functions take a call, a time and the options.
 
     joins: whether a run has a transaction of the framework open, which then takes the job in place of the run.
+    clients: returns the default clients of apps that name no store.
     """
-    _process.framework = _Framework(submit, asubmit, joins)
+    _process.framework = _Framework(submit, asubmit, joins, clients)
 
 
 def sandbox_of(app: Origin | None) -> Client | None:
@@ -106,7 +109,9 @@ def clients_of(app: Origin | None) -> Clients:
     """The default clients of an app. They connect with their first request. Raises UsageError if no store is set."""
     if sandboxes := _process.sandboxes[::-1]:
         return next((clients for own, clients in sandboxes if own is app), sandboxes[0][1])
-    url = _own_store(app) or _process.store or os.environ.get("ROTA_STORE", "").strip()
+    if (own := _own_store(app)) is None and _process.framework:
+        return _process.framework.clients()
+    url = own or _process.store or os.environ.get("ROTA_STORE", "").strip()
     if not url:
         raise UsageError(
             "no store is set for this submit: set ROTA_STORE, or App(..., store=URL). For `rota dev` in this folder, the URL is "

@@ -126,9 +126,12 @@ def test_a_store_of_its_own_gets_jobs_only_outside_transactions(tmp_path):
         ({"DATABASE": "main"}, "give an alias of DATABASES (default, other)"),
         ({"DATABASE": None}, 'set ROTA["STORE"]'),
         ({"MODULES": "jobs"}, "give a list of names"),
+        ({"MODULES": ["job"]}, "no installed app has such a module"),
+        ({"APP": "django_till.app"}, "write MODULE:ATTRIBUTE"),
+        ({"DATABASE": "other", "STORE": "sqlite:///else.db"}, "is not its file"),
         ({"STORE": "postgresql://127.0.0.1:2/till"}, "if both are the same database"),
     ],
-    ids=["key", "alias", "no store", "modules", "doubt"],
+    ids=["key", "alias", "no store", "modules", "no module", "app", "file", "doubt"],
 )
 def test_the_system_check_gives_the_remedy_for_a_setting(tmp_path, setting, remedy):
     assert remedy in Till(tmp_path, "postgresql://127.0.0.1:1/till").manage("check", TILL_ROTA=json.dumps(setting))

@@ -15,6 +15,7 @@ from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
 from rota.sched.model.request import JSON_LIMIT
 from rota.workers.attempt import Attempt, DeliveredRun
+from rota.workers.failure_log import log_attempt
 from rota.workers.judge_attempt import describe, judge
 
 TICK = "2026-01-01T00:00:00.000000Z"
@@ -120,6 +121,14 @@ def test_an_error_after_the_commit_is_recorded_and_does_not_undo_the_success(err
     assert (verdict.kind, verdict.result) == ("completed", None)
     entry = json.loads(verdict.error)
     assert (entry["message"], entry["after_commit"]) == ("late", True)
+
+
+def test_an_error_after_the_commit_is_a_warning_because_nothing_else_shows_it(caplog):
+    for attempt in (an_attempt(), an_attempt(completed=True)):
+        log_attempt(attempt, judge(attempt, None, ValueError("late"), 0))
+    assert [(record.levelname, "completed" in record.message) for record in caplog.records if record.levelno > 20] == [
+        ("WARNING", True)
+    ]
 
 
 def test_a_value_returned_after_the_commit_is_the_result_unless_the_transaction_set_one():

@@ -10,7 +10,7 @@ from django.test import TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
 from django_tasks import default_task_backend, signals
 from django_tasks.exceptions import InvalidTaskError, TaskResultDoesNotExist
-from rota import RunFailed, UsageError, testing
+from rota import JobRef, RunFailed, Submission, UsageError, testing
 from rota.contrib.django import submit
 from rota.contrib.django.testing import Sandbox
 
@@ -43,6 +43,18 @@ class WithoutSandbox(TestCase):
     def test_a_transaction_on_another_database_is_refused(self):
         with self.assertRaisesMessage(UsageError, "transaction.on_commit"), transaction.atomic("other"):
             jobs.note.call("a").submit()
+        for submit_ in (tasks.echo.enqueue, lambda: app.client.submit(jobs.note.call("a"))):
+            with self.assertRaisesMessage(UsageError, 'using="other"'), transaction.atomic("other"):
+                submit_()
+
+    def test_the_default_client_follows_the_transaction(self):
+        kept = app.client.submit(jobs.note.call("a"), key="kept")
+        with suppress(ValueError), transaction.atomic():
+            app.client.submit_many([Submission(jobs.note.call("a"), key="dropped")])
+            app.client.cancel(kept.id)
+            raise ValueError
+        assert not jobs.note.call("b").submit(key="dropped").duplicate
+        assert jobs.note.call("a").submit(key="kept") == JobRef(kept.id, duplicate=True)
 
     def test_a_handler_is_a_plain_function(self):
         assert jobs.note("a") == "a"
@@ -65,6 +77,15 @@ class WithCommits(TransactionTestCase):
     def test_one_leaves_no_job_to_the_other(self):
         assert not jobs.note.call("a").submit(key="committed").duplicate
 
+    def test_a_job_follows_a_transaction_without_autocommit(self):
+        transaction.set_autocommit(False)
+        try:
+            dropped = tasks.echo.enqueue()
+            transaction.rollback()
+        finally:
+            transaction.set_autocommit(True)
+        self.assertRaises(TaskResultDoesNotExist, dropped.refresh)
+
     test_the_other_leaves_none_either = test_one_leaves_no_job_to_the_other
 
     async def test_async_code_can_read_a_result_without_await(self):
@@ -84,6 +105,10 @@ class Handlers(TestCase):
 
     def setUp(self):
         self.sandbox = self.enterContext(Sandbox())
+
+    def test_a_task_has_the_attempts_of_the_backend_that_it_is_enqueued_on(self):
+        tasks.broken.using(backend="patient").enqueue()
+        assert [run.outcome for run in self.sandbox.advance("1h")] == ["retry", "retry", "dead"]
 
     def test_an_async_handler_writes_in_the_transaction_of_the_test(self):
         submit(jobs.in_task.call("a"))

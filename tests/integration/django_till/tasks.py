@@ -38,3 +38,8 @@ def record(text):
         Entry.objects.create(text=text)
         echo.enqueue(text)
     return text
+
+
+@task
+def broken():
+    raise OSError

@@ -10,7 +10,7 @@ from typing import Any
 
 from django.core import checks
 from rota.contrib.django import installed_modules, submitting, task_results
-from rota.contrib.django.tasks_api import BaseTaskBackend, InvalidTask, base, exceptions, signals
+from rota.contrib.django.tasks_api import BaseTaskBackend, InvalidTask, backends, base, exceptions, signals
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.model.policy import Retry, positive
@@ -81,9 +81,23 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
             worker_ids=[],
         )
         when = Once() if task.run_after is None else at(task_results.aware(task.run_after))
-        task_results.change(result, id=submitting.enqueue(task_results.call_of(result), when).id)
+        task_results.change(
+            result, id=submitting.enqueue(task_results.call_of(result), when, self._job_options(task)).id
+        )
         signals.task_enqueued.send(type(self), task_result=result)
         return result
+
+    def _job_options(self, task: Any) -> Any:
+        """The handler of a task has the OPTIONS of the backend that declares it. `using(backend=...)` can choose others."""
+        declared = backends[task_results.KNOWN[task_results.remember(task)].backend]
+        own = self.handler_options
+        other = declared.handler_options if isinstance(declared, RotaBackend) else {**own, "retry": None}
+        if own["isolate"] != other["isolate"] or (other["timeout"] and not own["timeout"]):
+            raise InvalidTask(
+                f"task {task.module_path} has the ISOLATE and TIMEOUT of backend {declared.alias!r}, which {self.alias!r} cannot "
+                f"replace: declare it with @task(backend={self.alias!r})"
+            )
+        return {} if own == other else {"retry": {"attempts": own["retry"].attempts}, "timeout": own["timeout"]}
 
     def get_result(self, result_id: str) -> Any:
         """Reads a task from the store, for as long as its history is kept."""

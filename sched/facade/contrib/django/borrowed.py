@@ -59,6 +59,8 @@ def write_transaction(database: Any) -> Iterator[None]:
             yield
         return
     database.ensure_connection()
+    if not (database.get_autocommit() or database.connection.in_transaction):
+        database.connection.execute("begin immediate")  # or the end of the block's savepoint would commit
     mode, database.transaction_mode = database.transaction_mode, "IMMEDIATE"
     try:
         with transaction.atomic(database.alias):

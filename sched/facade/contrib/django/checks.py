@@ -2,13 +2,40 @@
 
 from __future__ import annotations
 
+import re
+import sys
 from typing import Any
 
+from django.apps import apps
+from django.conf import settings
 from django.core import checks
 from django.db import connections
+from django.utils.module_loading import module_has_submodule
 from rota.contrib.django import config
 from rota.sched.base.errors import UsageError
+from rota.sched.base.masks import mask
 from rota.sched.member.settings import Settings
+
+
+def _check_app() -> None:
+    """Imports nothing, because a project that only submits may lack what its handlers need."""
+    app, names = config.values().get("APP"), config.modules()
+    if app is not None and not re.fullmatch(r"\w[\w.]*:\w.*", str(app)):
+        raise UsageError(f'ROTA["APP"] is {app!r}: write MODULE:ATTRIBUTE, such as "shop.jobs:app"')
+    for name in names if "MODULES" in config.values() else ():
+        if name not in config.MODULES and not any(
+            module_has_submodule(each.module, name) for each in apps.get_app_configs()
+        ):
+            raise UsageError(f'ROTA["MODULES"] has {name!r}, but no installed app has such a module: check the name')
+
+
+def _check_file(alias: str | None, url: str) -> None:
+    """A server can have several addresses, but a file has one."""
+    if alias is not None and connections[alias].vendor == "sqlite" and not config.is_file_of(alias, url):
+        raise UsageError(
+            f'ROTA["DATABASE"] is {alias!r}, but the store {mask(url)} is not its file, so no worker would find the jobs: '
+            "remove one of the two settings"
+        )
 
 
 def check_settings(**_: Any) -> list[Any]:
@@ -17,7 +44,8 @@ def check_settings(**_: Any) -> list[Any]:
         Settings.from_env(config.variables(config.values()))
         config.modules()
         alias = config.store_alias()
-        config.store_url(alias)
+        _check_app()
+        _check_file(alias, config.store_url(alias))
     except UsageError as error:
         return [checks.Warning(str(error), id="rota.W001")]
     if alias is None or connections[alias].vendor != "sqlite" or config.is_for_tests(alias):
@@ -31,3 +59,15 @@ def check_settings(**_: Any) -> list[Any]:
             id="rota.W002",
         )
     ]
+
+
+def check_backends(**_: Any) -> list[Any]:
+    """Django 6 checks the backends of TASKS only if some module has imported `django.tasks`. The backport always does."""
+    own = [
+        alias for alias, each in getattr(settings, "TASKS", {}).items() if str(each.get("BACKEND")).startswith("rota.")
+    ]
+    if not own or "django.tasks" in sys.modules or "django_tasks" in settings.INSTALLED_APPS:
+        return []
+    from rota.contrib.django.tasks_api import backends  # noqa: PLC0415 - it needs Django 6 or django-tasks
+
+    return [problem for alias in own for problem in backends[alias].check()]

@@ -124,6 +124,11 @@ def store_url(alias: str | None) -> str:
     return store
 
 
+def is_file_of(alias: str, store: str) -> bool:
+    """Whether a store is the file of one of Django's SQLite databases."""
+    return _place(store) == _place(_url("sqlite", connections[alias].settings_dict) or "")
+
+
 class _Place(NamedTuple):
     database: tuple[str, str]
     server: tuple[str, str] = ("", "")

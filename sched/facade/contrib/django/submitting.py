@@ -66,11 +66,16 @@ def submit(
 
 
 def submit_call(call: Call, when: When, **options: Any) -> JobRef:
-    """`call.submit()`. It refuses a job that would outlive the rollback of the transaction around it."""
+    """`call.submit()`."""
+    return _store(call, when, alias_to_join(), options)
+
+
+def alias_to_join() -> str | None:
+    """The database that is Rota's store. Raises UsageError if a job would outlive the rollback of the transaction around it."""
     alias, open_ = config.store_alias(), _open_transactions()
     if open_ and alias not in open_:
         raise _apart(open_[0])
-    return _store(call, when, alias, options)
+    return alias
 
 
 async def asubmit_call(call: Call, when: When, **options: Any) -> JobRef:
@@ -83,12 +88,12 @@ def joins(ctx: Context) -> bool:
     return open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
 
 
-def enqueue(call: Call, when: When) -> JobRef:
+def enqueue(call: Call, when: When, options: Options) -> JobRef:
     """Submits a task. If Rota has a database of its own, the task is stored at once, as in Django's other backends."""
     ctx = CURRENT.get()
     if default.sandbox_of(None) is not None or (ctx is not None and not joins(ctx)):
-        return default.submit(call, when, None, {})
-    return _store(call, when, config.store_alias(), {})
+        return default.submit(call, when, None, options)
+    return _store(call, when, config.store_alias() and alias_to_join(), options)
 
 
 def read(request: Callable[[Store], Transaction[T]]) -> T:
@@ -99,10 +104,12 @@ def read(request: Callable[[Store], Transaction[T]]) -> T:
     client = borrowed.client(alias := config.store_alias())
     if alias is None:
         return client.run(request(client.store))
-    if (
-        borrowed.in_event_loop()
-    ):  # Django refuses its connections here. One that stays open would block the drop of a test database
-        with closing(client.store.link("client")) as link:
+    database = connections[alias]
+    # Django refuses its connections in an event loop. In SQLite, a transaction of Django may wait for the lock of the writers.
+    if borrowed.in_event_loop() or (
+        database.vendor == "sqlite" and not database.in_atomic_block and not borrowed.in_transaction(database)
+    ):
+        with closing(client.store.link("client")) as link:  # an open one would block the drop of a test database
             return link.run(request(client.store))
     with borrowed.driver(alias, writes=False) as connection:
         return client.store.run_on(connection, request(client.store))
@@ -127,5 +134,5 @@ def _open_transactions() -> list[str]:
 def _apart(alias: str) -> UsageError:
     return UsageError(
         f"Django's database {alias!r} is not Rota's store, so a job cannot be part of its transaction: submit the job in "
-        'transaction.on_commit(...) with call.submit(), or set ROTA["DATABASE"] if it is the same database'
+        f'transaction.on_commit(call.submit, using="{alias}"), or set ROTA["DATABASE"] if it is the same database'
     )
