@@ -12,7 +12,8 @@ OURS = "(select oid from pg_class where relnamespace = 'rota'::regnamespace)"
 # The order of columns is left out, because the file groups them by their meaning.
 CATALOG = {
     "relations": f"""
-        select relname, relkind, relpersistence, relacl::text, pg_get_partkeydef(oid), array(select unnest(reloptions) order by 1)
+        select relname, relkind, relpersistence, relreplident, relacl::text, pg_get_partkeydef(oid),
+          array(select unnest(reloptions) order by 1)
         from pg_class where oid in {OURS}""",
     "columns": f"""
         select attrelid::regclass, attname, format_type(atttypid, atttypmod), attcollation::regcollation, attnotnull, attidentity,

@@ -26,6 +26,7 @@ do $make$ begin
   lock table only rota.history in share update exclusive mode;
   if to_regclass('rota.history_{day}') is null then
     create table rota.history_{day} (like rota.history including defaults including constraints) with ({storage});
+    alter table rota.history_{day} replica identity full;
   end if;
   if not (select relispartition from pg_class where oid = 'rota.history_{day}'::regclass) then
     alter table rota.history attach partition rota.history_{day} for values from ('{start}') to ('{end}');

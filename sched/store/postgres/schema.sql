@@ -146,6 +146,7 @@ create table rota.history (
   errors jsonb,
   lineage jsonb
 ) partition by range (ended_at);
+alter table rota.history replica identity full;  -- logical replication needs this for a table without a primary key
 create index history_latest on rota.history (job_id, ended_at);
 create index history_ended on rota.history using brin (ended_at) with (pages_per_range = 32, autosummarize = on);
 
@@ -217,6 +218,7 @@ create table rota.access (                  -- the rights of AMQP users
   queue text,                               -- null for all
   tenant text                               -- null for all, empty for jobs without a tenant
 );
+alter table rota.access replica identity full;
 create unique index access_once on rota.access (username, action, coalesce(handler, ''), coalesce(queue, ''), coalesce(tenant, '*'));
 
 create table rota.expected (                -- schedules whose policy has an `expect`
@@ -278,6 +280,7 @@ create table rota.duty (                    -- work for one scheduler at a time;
 
 -- The store's id, in one row. Members compare it with the mark on the broker.
 create table rota.store (id uuid not null default gen_random_uuid());
+alter table rota.store replica identity full;
 create unique index store_once on rota.store ((true));
 
 -- The latest migration that has run, in one row. Alembic keeps it.
@@ -511,6 +514,6 @@ end $$;
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0202');
+insert into rota.migration values ('0203');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -33,6 +33,8 @@ UNVACUUMED_SECONDS = 600.0
 WRAPAROUND = 2**31
 """The number of ids that can be in use at the same time."""
 
+_ANY_DAY = "create table rota.history_rest partition of rota.history default"
+
 
 SCHEMA = "select current_setting('server_version'), (select version_num from rota.migration)"
 
@@ -96,6 +98,23 @@ select c.* from pg_database d cross join lateral (values
 where d.datname = current_database()
 """
 
+# Each publication with history, and whether it publishes the days under their own names.
+PUBLICATIONS = """
+select quote_ident(p.pubname), not p.pubviaroot or bool_and(t.tablename <> 'history')
+from pg_publication p join pg_publication_tables t using (pubname)
+where p.pubinsert and t.schemaname = 'rota' and t.tablename ~ '^history(_[0-9]{8})?$' group by p.pubname, p.pubviaroot order by 1
+"""
+
+# Postgres refuses updates and deletes in a published table without a replica identity.
+UNIDENTIFIED = """
+select c.oid::regclass::text from pg_class c
+where c.relnamespace = 'rota'::regnamespace and c.relkind = 'r' and c.relreplident in ('d', 'n')
+  and not exists (select from pg_index where indrelid = c.oid and indisprimary and c.relreplident = 'd')
+  and exists (select from pg_publication_tables t join pg_publication p using (pubname)
+    where t.schemaname = 'rota' and t.tablename = c.relname and (p.pubupdate or p.pubdelete))
+order by 1
+"""
+
 
 class Doctor:
     """Checks for `rota doctor`."""
@@ -104,11 +123,11 @@ class Doctor:
 
     @transaction()
     def checkup(self, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
-        """Checks schema, history, bloat, snapshots, ids, handler names and numbers."""
+        """Checks schema, history, publications, bloat, snapshots, ids, handler names and numbers."""
         schema = yield from _schema(self.masked_url)
         if schema.state == "failed":
             return [schema]  # the other statements may not work with this schema
-        checks = [schema, *(yield from _history()), *(yield from _bloat())]
+        checks = [schema, *(yield from _history()), *(yield from _publications()), *(yield from _bloat())]
         checks += [id_check(*row) for row in (yield Query(COUNTERS))]
         checks += [event_check((yield from event_view())), *clash_checks((yield from current_clashes()))]
         return [*checks, (yield from _numbers(seen, renumber=renumber))]
@@ -139,6 +158,33 @@ def _history() -> Steps[list[Check]]:
         text = f"day {late[0]['day']} should have been dropped at {late[0]['since']}{more}: {why}"
         remedy = "a scheduler drops it within a minute after that has ended; `select pg_terminate_backend(PID)` ends a session"
         checks.append(Check("history late", "warning", text, remedy, late))
+    return checks
+
+
+def _publications() -> Steps[list[Check]]:
+    """Logical replication does not create tables, so a subscriber stops at the first run of a day that it lacks."""
+    checks = []
+    for name, by_day in (yield Query(PUBLICATIONS)):
+        if not by_day:
+            text = f"publication {name} publishes history as one table, so each subscriber needs `{_ANY_DAY}`"
+            checks.append(Check("replication", "ok", text))
+            continue
+        text = (
+            f"publication {name} publishes each day of history as a new table, so a subscriber stops on the first day "
+            "that it lacks, for your own tables too"
+        )
+        remedy = (
+            f"publish only your own tables; or run `alter publication {name} set (publish_via_partition_root = true)` "
+            f"here, and on each subscriber `{_ANY_DAY}` and "
+            "`alter subscription NAME refresh publication with (copy_data = false)` (docs/guides/replication.md)"
+        )
+        checks.append(Check("replication", "warning", text, remedy))
+    if tables := [name for (name,) in (yield Query(UNIDENTIFIED))]:
+        text = (
+            f"Postgres refuses updates and deletes in published tables without a replica identity: {', '.join(tables)}"
+        )
+        remedy = f"run `rota migrate`, and for each table that is left, as in `alter table {tables[0]} replica identity full`"
+        checks.append(Check("replica identity", "warning", text, remedy))
     return checks
 
 
