@@ -262,7 +262,8 @@ class Worker:
         for drift in await self._consumer.declare():
             log.warning("broker: %s", drift)
         for queue in self._queues:
-            await self._consumer.declare_work_queue(queue)
+            if refusal := await self._consumer.declare_work_queue(queue):
+                log.warning("broker: %s", refusal)
 
     async def _membership(self, stop: asyncio.Event) -> None:
         """Runs one membership, until the process stops or a scheduler declares the member dead."""

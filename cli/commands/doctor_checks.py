@@ -7,11 +7,13 @@ which return to their places in the queues.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
 from contextlib import closing, suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from rota.cli.commands import doctor_hosts
 from rota.sched.base.durations import count_text, duration_text
 from rota.sched.base.errors import Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.ids import NAME
@@ -20,14 +22,15 @@ from rota.sched.base.version import __version__
 from rota.sched.broker import parked
 from rota.sched.broker.rabbitmq import Publisher
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone, Got
+from rota.sched.broker.rabbitmq.declare import LIMIT_REMEDY, at_queue_limit
 from rota.sched.broker.rabbitmq.policies import dropping_policies
 from rota.sched.broker.rabbitmq.probe import leads_somewhere, probe, supported
 from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, OWN, PARKED, work_queue
 from rota.sched.broker.work import decode
+from rota.sched.member.heartbeat import clock_offset
 from rota.sched.store import open_store
 from rota.sched.store.status import DEGRADED
 from rota.sched.store.views import Check
-from rota.sched.timing.zones import zone_source
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Iterator
@@ -47,35 +50,26 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
     """
     store = open_store(settings.store)
     identity, queues, members = None, [], []
+    zones = doctor_hosts.zones([], datetime.now(UTC).year)
     with closing(store.link("doctor")) as link:
         try:
             identity = link.run(store.identity())
-            now = datetime.now(UTC)  # after the link has connected, because that takes a while
+            before = time.time()  # after the link has connected, because that takes a while
             status = link.run(store.status())
         except RotaError:
             pass  # the store's own checkup below reports the reason
         else:
             queues = [row["name"] for row in status.queues]
-            members = [_clock(now, status), *_members(status)]
+            now = datetime.fromisoformat(status.now)
+            offset = clock_offset(now.timestamp(), before, time.time())
+            zones = doctor_hosts.zones(status.members, now.year)
+            members = [doctor_hosts.clocks(status.members, offset), *_members(status)]
         broker, highest = asyncio.run(_broker(settings, identity, filter(NAME.fullmatch, queues), take=take_broker))
         try:
             own = link.run(store.checkup(highest, renumber=fix_fence))
         except RotaError as error:
             own = [Check("store", "failed", str(error), "see the message")]
-    return [_zones(), *own, *members, *broker]
-
-
-def _zones() -> Check:
-    """Reports the release of the time zone rules on this host. It should be the same on all hosts (docs/explanation/time.md)."""
-    source = zone_source()
-    return Check("zones", "ok", f"IANA {source.iana}, from the package {source.package} {source.version}")
-
-
-def _clock(now: datetime, status: StatusView) -> Check:
-    off = (now - datetime.fromisoformat(status.now)).total_seconds()
-    text = f"this host's clock differs by {off:+.3f} s from the store's, which schedules follow"
-    remedy = "synchronize this host's clock with NTP"
-    return Check("clock", "warning" if abs(off) > 2 else "ok", text, remedy)
+    return [zones, *own, *members, *broker]
 
 
 def _members(status: StatusView) -> Iterator[Check]:
@@ -128,26 +122,54 @@ async def _broker(
         await publisher.start(10, store=None if take else store)
         if take and store:
             await publisher.take_over(store)
-        async for check in _broker_checks(publisher, queues):
-            checks.append(check)  # noqa: PERF401 - keeps the checks before an error
         for queue in queues:
             async for got in _first(publisher, work_queue(queue)):
                 with suppress(UsageError):
                     highest = max(highest, *(work.dispatch for work in decode(got.body)))
+        async for check in _until_alarm(publisher, _broker_checks(publisher, queues)):
+            checks.append(check)  # noqa: PERF401 - keeps the checks before an error
     except RotaError as error:
-        remedy = (
-            "see the message" if isinstance(error, Refused) else "check that RabbitMQ is running, and check ROTA_BROKER"
-        )
+        explained = isinstance(error, Refused) or at_queue_limit(error)
+        remedy = "see the message" if explained else "check that RabbitMQ is running, and check ROTA_BROKER"
         checks.append(Check("broker", "failed", str(error), remedy))
     finally:
         await publisher.close()
     return [*checks, *_policies(settings.broker)], highest
 
 
+async def _until_alarm(publisher: Publisher, checks: AsyncIterator[Check]) -> AsyncIterator[Check]:
+    """Ends the checks when RabbitMQ reports an alarm. It does so after a publish, and then stops answering."""
+    reasons: list[str] = []
+    wire = publisher.wire
+
+    def blocked(_: object, frame: Any) -> None:
+        reasons.append(str(frame.method.reason))
+        wire.abort("the broker has an alarm")
+
+    wire.add_on_connection_blocked_callback(blocked)
+    try:
+        async for check in checks:
+            if reasons:
+                break
+            yield check
+    except RotaError:
+        if not reasons:
+            raise
+    if reasons:
+        kinds = " and ".join(kind for kind in ("memory", "disk") if kind in reasons[0]) or "resource"
+        text = f"RabbitMQ has a {kinds} alarm ({reasons[0]}) and blocks publishers, so due jobs wait in the store"
+        remedy = "`rabbitmq-diagnostics alarms` names the node: free or add memory or disk space there"
+        yield Check("alarm", "failed", text, remedy)
+
+
 async def _broker_checks(publisher: Publisher, queues: list[str]) -> AsyncIterator[Check]:
     text = f"{publisher.server}, {publisher.address.place}"
     yield Check("broker", "ok" if supported(publisher) else "failed", text, "Rota needs RabbitMQ 3.10 or later")
-    if fault := await probe(publisher):
+    fault = await probe(publisher)
+    if at_queue_limit(fault):
+        text = f"{publisher.address.place} is at its queue limit, so further members and queues will fail: {fault}"
+        yield Check("queue limit", "failed", text, LIMIT_REMEDY)
+    elif fault:
         yield Check("dead-lettering", "warning", fault, "without it, a broker crash can delay retries")
     if not await leads_somewhere(publisher, DEAD):
         text = f"no queue was bound to the exchange {DEAD}, so dead letters stayed in their work queues"

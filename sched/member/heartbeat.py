@@ -23,6 +23,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.base.version import __version__
 from rota.sched.member.lifecycle import end_at_once
 from rota.sched.store.values import NewMember
+from rota.sched.timing.zones import zone_source
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -41,7 +42,17 @@ STUCK_LEASES = 4
 
 def now() -> float:
     """Returns the seconds of a clock that never jumps, and that continues while the host is suspended."""
+    if not hasattr(time, "clock_gettime"):  # Windows, where only the sandbox gets here
+        return time.monotonic()
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+
+
+def clock_offset(store: float, before: float, after: float) -> float:
+    """Returns the seconds by which this host's clock is at least ahead of the store's. Negative if it is behind.
+
+    The store's clock showed `store` at some moment between this host's `before` and `after`. So a slow answer adds nothing.
+    """
+    return round(max(before - store, 0.0) + min(after - store, 0.0), 3)
 
 
 class Watch:
@@ -121,6 +132,7 @@ class Heartbeat(threading.Thread):
         self._member = member
         self._trust = trust
         self._stats = stats
+        stats.set("zones", zone_source().iana)
         self._beat = beat
         self._figures = figures
         self._loop = asyncio.get_running_loop()
@@ -186,14 +198,15 @@ class Heartbeat(threading.Thread):
         return self._in_time and not self._trust.valid
 
     def _watch_clocks(self, at: str, sent: float) -> None:
-        """Logs jumps of the store's clock and of this host's clock.
+        """Logs jumps of the store's clock and of this host's clock, and reports their difference with the next heartbeat.
 
         `at` is the store's answer to the heartbeat sent at `sent`.
         """
-        received = now()
+        received, host, store = now(), time.time(), datetime.fromisoformat(at).timestamp()
+        self._stats.set("clock_s", clock_offset(store, host - (now() - sent), time.time()))
         jumps = {
-            "the store": self._store_clock.jump(datetime.fromisoformat(at).timestamp(), sent, received),
-            "this host": self._host_clock.jump(time.time(), received, now()),
+            "the store": self._store_clock.jump(store, sent, received),
+            "this host": self._host_clock.jump(host, received, now()),
         }
         for place, jump in jumps.items():
             if jump:

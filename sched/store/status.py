@@ -196,7 +196,8 @@ def _member(row: Row, today: str) -> Row:
     figures = row["stats"]
     counters: Row = {name: figures.get(name, {}) if figures.get("day") == today else {} for name in COUNTERS}
     own = {name: value for name, value in row.items() if name != "stats"}
-    return {**own, "running": figures.get("running", 0), **counters}
+    host = {name: figures.get(name) for name in ("zones", "clock_s")}
+    return {**own, "running": figures.get("running", 0), **host, **counters}
 
 
 def _degraded(view: StatusView, due_s: dict[str, float]) -> Iterable[str]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
 
 import pytest
-from rota.sched.base.errors import Refused
+from rota.sched.base.errors import Refused, Unreachable
 from rota.sched.broker.rabbitmq import Consumer, ForeignVhost, Outgoing, Publish, Publisher
 from rota.sched.broker.rabbitmq.owner import MARK
 from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, JOBS, PARKED, SUBMIT, delay_route, work_queue
@@ -159,3 +159,22 @@ async def test_namespaces_on_one_vhost_share_nothing(broker_url, management):
     queues = [each["name"] for each in management.request("GET", path(broker_url, "queues"))]
     for name in tenants:
         assert f"rota.{name}.q.mail".replace("..", ".") in queues
+
+
+async def test_a_vhost_at_its_queue_limit_is_reported_as_that_until_the_limit_is_raised(broker_url, management):
+    limit = f"{path(broker_url, 'vhost-limits')}/max-queues"
+    async with member(broker_url, OURS) as first:
+        management.request("PUT", limit, {"value": 1})
+        second = Publisher(broker_url, "second")
+        try:
+            await second.start(store=OURS)
+            await until_async(lambda: "is at its queue limit" in second.trouble)
+            assert (second.foreign, "max-queues" in second.trouble) == (None, True)
+            assert "is at its queue limit" in await first.declare_work_queue("mail")
+            with pytest.raises(Unreachable, match="is at its queue limit"):
+                await first.declare()
+            management.delete(limit)
+            await until_async(lambda: second.up)
+        finally:
+            management.delete(limit)
+            await second.close()

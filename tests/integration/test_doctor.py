@@ -10,6 +10,7 @@ import pika
 import psycopg
 import pytest
 from rota import Client, __version__
+from rota.cli.commands import doctor_hosts
 from rota.cli.commands.doctor_checks import examine
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.rabbitmq import policies
@@ -18,10 +19,12 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.names import HandlerRow
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.reading.doctor import id_check
+from rota.sched.timing.zones import zone_source
 
-from tests.conftest import BOUND, NEXT
+from tests.conftest import ALARMS, BOUND, NEXT, low_on
 from tests.field.broker import channel
 from tests.field.test_dead_letters import set_policy
+from tests.waiting import until
 
 
 def test_a_healthy_fleet_passes_all_checks(fleet):
@@ -135,6 +138,21 @@ def test_transaction_ids_are_reported_long_before_they_run_out(age, state):
     assert (check.state, bool(check.remedy)) == (state, state != "ok")
 
 
+@pytest.mark.parametrize("resource", ALARMS)
+def test_an_alarm_of_the_broker_is_named(store_url, node, node_url, resource):
+    with low_on(resource, node):
+        until(lambda: resource in node.ctl("eval", "rabbit_alarm:get_alarms()."), "the alarm")
+        failed = [check for check in examine(Settings(store=store_url, broker=node_url)) if check.state == "failed"]
+    (alarm,) = [check for check in failed if check.name not in {"no_scheduler", "no_worker"}]
+    assert alarm.text.startswith(f"RabbitMQ has a {resource} alarm")
+
+
+@pytest.mark.skipif(bool(NEXT), reason="members of the previous release report neither")
+def test_members_report_their_zone_rules_and_clocks(fleet):
+    fleet.until("both clocks", lambda: len(fleet.doctor()[1]["clock"]["figures"]) == 3)
+    assert list(fleet.doctor()[1]["zones"]["figures"].values()) == [zone_source().iana] * 3
+
+
 SILENT = """insert into rota.member (id, kind, host, pid, version, lease_s, beat_at) overriding system value
 values (999, 'worker', 'gone', 1, (select max(version) from rota.member), 5, now() - interval '20 s')"""
 AHEAD = """insert into rota.member (id, kind, state, host, pid, version, ended_at, watermark) overriding system value
@@ -162,8 +180,9 @@ SEEDED = {
 """Faults in the store, by the check that finds them: the statements that cause and undo them. None stands for housekeeping."""
 
 
-def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet):
+def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet, monkeypatch):
     """The faults come one after the other, on a stack that works."""
+    monkeypatch.setattr(doctor_hosts, "STALE_YEARS", 1000)  # the locked tzdata gets older
     fleet.rota("submit", "noop")
     fleet.rota("submit", "noop", "--every", "1h", "--name", "hourly")
     settings = Settings(store=fleet.store, broker=fleet.env["ROTA_BROKER"])

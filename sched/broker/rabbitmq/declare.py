@@ -11,18 +11,31 @@ one by one to find it.
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import TYPE_CHECKING, Any
 
 from pika import spec
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import PROBE, Depth
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
-from rota.sched.broker.topology import Binding, Exchange, Queue, Topology
+from rota.sched.broker.topology import WORK_PREFIX, Binding, Exchange, Queue, Topology
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rota.sched.broker.rabbitmq.connection import Wire
+
+LIMIT_REMEDY = "raise `max-queues` (see `rabbitmqctl list_vhost_limits`), or delete queues that are not needed"
+
+
+def at_queue_limit(reason: object) -> bool:
+    """Whether RabbitMQ has refused a queue because of a limit. It uses the same code as for a queue with other arguments."""
+    return re.search(r"queue limit .* is reached", str(reason)) is not None
+
+
+def queue_limit_text(gone: ChannelGone) -> str:
+    """Describes such a refusal, with its remedy."""
+    return f"the vhost is at its queue limit ({gone}): {LIMIT_REMEDY}"
 
 
 class Declarer:
@@ -105,6 +118,10 @@ class Declarer:
         try:
             await self._call(method, options)
         except ChannelGone as gone:
+            if at_queue_limit(gone):
+                if name.startswith(WORK_PREFIX):  # a scheduler goes on with the other queues
+                    return queue_limit_text(gone)
+                raise Unreachable(queue_limit_text(gone)) from gone
             if gone.reply_code not in {403, 404, 405, 406}:
                 raise Unreachable(f"the broker ended the declaration of {name!r}: {gone}") from gone
             if gone.reply_code == 403 and method.endswith("_declare") and await self._exists(method, name):

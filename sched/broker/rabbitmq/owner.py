@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Refused, Unreachable
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
+from rota.sched.broker.rabbitmq.declare import at_queue_limit, queue_limit_text
 
 if TYPE_CHECKING:
     from rota.sched.base.urls import BrokerAddress
@@ -42,6 +43,8 @@ async def claim(wire: Wire, address: BrokerAddress, store: str) -> None:
         calls.cast(calls.raw.queue_declare, queue=here, exclusive=True)
         await calls.call(calls.raw.queue_bind, queue=here, exchange=MARK)
     except ChannelGone as gone:
+        if at_queue_limit(gone):
+            raise Unreachable(queue_limit_text(gone)) from gone
         if gone.reply_code == 406:
             raise ForeignVhost(_refusal(address, store, str(gone))) from None
         if gone.reply_code != 403:  # a member without the permission to declare relies on other members
