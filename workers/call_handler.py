@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.exceptions import Cancel, Snooze
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.parent import PARENT
 from rota.workers import forks, lazy_results
@@ -142,4 +143,4 @@ def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:
 
 def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:
     names = {"rota.run": ctx.idempotency_key, "rota.attempt": ctx.attempt, "rota.queue": attempt.delivered.queue}
-    return tracing.span(ctx.handler, attempt.policy.trace, names)
+    return tracing.span(ctx.handler, attempt.policy.trace, names, (Snooze, Cancel))

@@ -56,8 +56,13 @@ def checked(parent: object) -> str | None:
     return parent if isinstance(parent, str) and _PARENT.fullmatch(parent) else None
 
 
-def span(name: str, parent: str | None, attributes: dict[str, Any]) -> AbstractContextManager[object]:
-    """Returns a context that records a span. Does nothing if the program does not use OpenTelemetry."""
+def span(
+    name: str, parent: str | None, attributes: dict[str, Any], signals: tuple[type[Exception], ...] = ()
+) -> AbstractContextManager[object]:
+    """Returns a context that records a span. Does nothing if the program does not use OpenTelemetry.
+
+    signals: exceptions that are no errors. The span names them in its attribute `rota.signal`.
+    """
     api = _api()
     if api is None:
         return nullcontext()
@@ -69,4 +74,17 @@ def span(name: str, parent: str | None, attributes: dict[str, Any]) -> AbstractC
     started: AbstractContextManager[object] = api.get_tracer("rota").start_as_current_span(
         name, context=context, kind=api.SpanKind.CONSUMER, attributes=attributes
     )
-    return started
+    return _without_errors_for(signals, started)
+
+
+@contextmanager
+def _without_errors_for(signals: tuple[type[Exception], ...], started: AbstractContextManager[Any]) -> Iterator[object]:
+    with started as recording:
+        try:
+            yield recording
+        except signals as error:
+            signal = error
+            recording.set_attribute("rota.signal", next(each.__name__ for each in signals if isinstance(error, each)))
+        else:
+            return
+    raise signal  # outside of the span, which would record it as an error

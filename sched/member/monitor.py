@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
-from rota.sched.model.metrics import upper
+from rota.sched.model.metrics import COUNTERS, upper
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -59,13 +59,13 @@ class Collector:
 
         figures, counted, lags = self._stats.to_json(), *self._stats.totals()
         attempts = CounterMetricFamily("rota_attempts", "Ended attempts, by outcome", labels=["kind", "outcome"])
-        for outcome, number in counted["ended"].items():
+        for outcome, number in _from_zero(counted, "ended").items():
             attempts.add_metric([self._kind, outcome], number)
         yield attempts
         refused = CounterMetricFamily(
             "rota_superseded_writes", "Writes that the store has rejected", labels=["kind", "write"]
         )
-        for write, number in counted["superseded"].items():
+        for write, number in _from_zero(counted, "superseded").items():
             refused.add_metric([self._kind, write], number)
         yield refused
         for name, text in _HELP.items():
@@ -81,6 +81,11 @@ class Collector:
         for problem in figures.get("degraded", ()):
             problems.add_metric([self._kind, problem], 1)
         yield problems
+
+
+def _from_zero(counted: Mapping[str, Mapping[str, int]], counter: str) -> dict[str, int]:
+    """All kinds of a counter, also those without an event. Prometheus sees no increase in the first sample of a series."""
+    return {**dict.fromkeys(COUNTERS[counter], 0), **counted[counter]}
 
 
 def _histogram(counts: dict[int, int]) -> tuple[list[tuple[str, float]], float]:

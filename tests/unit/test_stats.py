@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rota.sched.member import stats as module
-from rota.sched.member.monitor import health
+from rota.sched.member.monitor import Collector, health
 from rota.sched.member.stats import Stats
-from rota.sched.model.metrics import Lag, bucket, last_hour, percentiles, upper
+from rota.sched.model.metrics import COUNTERS, Lag, bucket, last_hour, percentiles, upper
 
 LAG = st.floats(0, 1e7)
 
@@ -150,3 +150,10 @@ def test_threads_lose_no_counts():
     shown = stats.to_json()
     assert shown["ended"] == {"succeeded": 8000}
     assert sum(shown["lag"]["run"].values()) == 8000
+
+
+def test_prometheus_gets_each_counter_before_its_first_event():
+    """Otherwise `rate` would miss the first burst of deaths."""
+    attempts, superseded, *_ = Collector(Stats(), "worker").collect()
+    assert {each.labels["outcome"]: each.value for each in attempts.samples} == dict.fromkeys(COUNTERS["ended"], 0)
+    assert {each.labels["write"]: each.value for each in superseded.samples} == dict.fromkeys(COUNTERS["superseded"], 0)

@@ -7,7 +7,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from rota import App, Retry, after, every
+from rota import App, Cancel, Retry, Snooze, after, every
 from rota.sched.base import tracing
 from rota.sched.model import request
 from rota.sched.model.job import Call
@@ -64,3 +64,24 @@ def test_a_traceparent_of_a_message_is_used_only_if_it_is_valid():
     with tracing.following(parent):
         assert request.new_job(CALL, after(0)).policy.trace == parent
     assert tracing.current() is None
+
+
+@pytest.mark.parametrize("signal", [Snooze("1h"), Cancel("not needed")], ids=["snooze", "cancel"])
+def test_a_signal_of_a_handler_is_no_error_in_its_span(signal):
+    app = App("traced")
+
+    @app.handler
+    def signals() -> None:
+        raise signal
+
+    @app.handler
+    async def signals_later() -> None:
+        raise signal
+
+    EXPORTER.clear()
+    with Sandbox(app) as sandbox:
+        jobs = [sandbox.client.submit(handler.call()) for handler in (signals, signals_later)]
+        sandbox.advance("1m")
+        assert not any(run["outcome"] == "succeeded" for job in jobs for run in sandbox.client.get(job.id).history)
+    found = [(each.status.is_ok, each.events, each.attributes["rota.signal"]) for each in EXPORTER.get_finished_spans()]
+    assert found == [(True, (), type(signal).__name__)] * 2
