@@ -26,7 +26,8 @@ def _count_fork() -> None:
     depth += 1
 
 
-os.register_at_fork(after_in_child=_count_fork)
+if hasattr(os, "register_at_fork"):  # the sandbox also runs on Windows
+    os.register_at_fork(after_in_child=_count_fork)
 
 
 @cache

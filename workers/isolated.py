@@ -346,9 +346,10 @@ class _Child:
         """
         by_itself = await until(self._over, seconds)
         self._process.kill()  # the process may not lead its session yet
-        with contextlib.suppress(ChildProcessError, ProcessLookupError):
-            self._look()  # raises if the process was already reaped, because its id may belong to another process by now
-            os.killpg(self._pid, signal.SIGKILL)
+        with contextlib.suppress(ChildProcessError):
+            self._look()  # raises if the id may belong to another process by now
+            with contextlib.suppress(OSError):  # the group is gone; macOS answers EPERM if it has only zombies
+                os.killpg(self._pid, signal.SIGKILL)
             await self._end_session()
         if not await until(lambda: self._process.exitcode is not None, _END_SECONDS):
             log.error("process %s of a handler was killed but does not end", self._pid)
@@ -382,7 +383,15 @@ class _Child:
 
         Does not reap it, so that its id stays reserved. Raises ChildProcessError if it was reaped.
         """
-        return os.waitid(os.P_PID, self._pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+        if hasattr(os, "waitid"):
+            return os.waitid(os.P_PID, self._pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+        # macOS before Python 3.13 has to reap it. The id stays reserved for as long as the session has other processes.
+        if self._process.exitcode is None:
+            return False
+        with contextlib.suppress(ProcessLookupError):
+            os.getsid(self._pid)
+            raise ChildProcessError
+        return True
 
 
 def _cores() -> int:

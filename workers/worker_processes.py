@@ -12,6 +12,7 @@ import math
 import multiprocessing as mp
 import os
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -28,7 +29,7 @@ from rota.workers.parent_link import ParentLink, State
 from rota.workers.process_metrics import ProcessMetrics
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
     from multiprocessing.connection import Connection
     from multiprocessing.process import BaseProcess
 
@@ -272,18 +273,34 @@ def _live(
 
 
 def kill_session(leader: int) -> list[int]:
-    """Kills all processes of a session. Returns the processes that were still alive.
-
-    It finds them in /proc. On systems without /proc, it kills nothing.
-    """
+    """Kills all processes of a session. Returns the processes that were still alive."""
     living = []
+    for pid, state, session in _sessions_in_proc() if Path("/proc/self/stat").exists() else _sessions_by_ps():
+        if session == leader and state not in "ZX":
+            living.append(pid)
+            with suppress(OSError):  # the process has just ended
+                os.kill(pid, signal.SIGKILL)
+    return living
+
+
+def _sessions_in_proc() -> Iterator[tuple[int, str, int]]:
+    """Yields the id, state and session of each process."""
     for path in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):  # the process has just ended
             state, _, _, session = path.read_text(errors="replace").rpartition(")")[2].split()[:4]
-            if int(session) == leader and state not in "ZX":
-                living.append(int(path.parent.name))
-                os.kill(living[-1], signal.SIGKILL)
-    return living
+            yield int(path.parent.name), state, int(session)
+
+
+def _sessions_by_ps() -> Iterator[tuple[int, str, int]]:
+    """The same for systems without /proc, such as macOS. Yields nothing if `ps` cannot run."""
+    try:
+        listed = subprocess.run(["/bin/ps", "-A", "-o", "pid=", "-o", "stat="], capture_output=True, check=False)
+    except OSError:
+        return
+    for line in listed.stdout.decode().splitlines():
+        with suppress(OSError, ValueError):  # the process has just ended
+            pid, state = line.split()
+            yield int(pid), state[0], os.getsid(int(pid))
 
 
 def begin_as_child() -> None:

@@ -26,6 +26,7 @@ from rota.cli.commands.web import address_of, load_server, open_socket
 from rota.cli.common import DEV_FILE, DEV_FOLDER, command
 from rota.cli.options import BROKER, moment, text
 from rota.cli.render import output
+from rota.cli.system import need_unix
 from rota.sched.base import extras
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import RotaError, UsageError
@@ -71,6 +72,7 @@ def dev(
 
     Runs a scheduler and a worker in one process, and shows the runs as they end. Restarts when the code changes.
     """
+    need_unix("`rota dev`", "; tests can use rota.testing.Sandbox")
     found = Settings.from_env(os.environ, app=_reference(app), drain_timeout=5, **options).need("app")
     prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
     prepare()

@@ -10,6 +10,7 @@ from rota.cli import common, logs
 from rota.cli.common import command
 from rota.cli.options import BROKER, STORE, flag, text
 from rota.cli.render import output
+from rota.cli.system import need_unix
 from rota.sched.base import deprecation
 
 if TYPE_CHECKING:
@@ -69,6 +70,7 @@ def scheduler(**options: Any) -> None:
 
     It runs until SIGTERM or SIGINT, then finishes its work. It logs to stderr, with --json as JSON lines.
     """
+    need_unix("`rota scheduler`")
     settings = _start("store", "broker", **options)
     from rota.sched.scheduler.service import run_scheduler  # noqa: PLC0415
 
@@ -102,6 +104,7 @@ def worker(
 
     It runs until SIGTERM or SIGINT, then finishes its runs. It logs to stderr, with --json as JSON lines.
     """
+    need_unix("`rota worker`")
     queues = tuple(queue or ()) or None
     settings = _start("store", "broker", "app", app=app, queues=queues, **options)
     from rota.workers.service import run_worker  # noqa: PLC0415

@@ -9,6 +9,7 @@ from rota.cli import common
 from rota.cli.common import command
 from rota.cli.options import OF_RUNS, STORE, given_keywords, text
 from rota.cli.render import output
+from rota.cli.system import need_unix
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 
@@ -43,6 +44,7 @@ def top(
     The last line shows the keys, which also open, pause, cancel and redrive what you choose. Filters narrow the lists of schedules,
     runs and dead runs. With --json, it prints the status as a JSON line at each update.
     """
+    need_unix("`rota top`", ", or use `rota status`")
     from rota.cli.top.terminal import follow, run_top  # noqa: PLC0415
 
     pause = max(0.1, seconds(interval, "--interval"))

@@ -12,6 +12,7 @@ from rota.cli import common, logs
 from rota.cli.common import command
 from rota.cli.options import STORE, text
 from rota.cli.render import output
+from rota.cli.system import need_unix
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 
@@ -30,6 +31,7 @@ def web(store: str | None, listen: str | None) -> None:
     It shows jobs, runs and workers, explains why a job has not run, and has buttons for what operators do. Only this host can
     open it, unless you set a password: see the settings ROTA_WEB_*.
     """
+    need_unix("`rota web`")
     settings = common.settings("store", store=store, web=listen)
     logs.configure("warning", as_json=output.scripted.get())
     asyncio.run(_serve(settings))

@@ -19,12 +19,12 @@ from __future__ import annotations
 
 import multiprocessing as mp
 import os
-import pwd
 import signal
 import subprocess
 import tempfile
 import threading
 import time
+from contextlib import suppress
 from typing import IO, TYPE_CHECKING
 
 from rota.sched.handlers.exceptions import NoRetry
@@ -59,6 +59,8 @@ def rota_command(
         RuntimeError: the exit status is not 0. The message contains the end of the output.
         NoRetry: the worker runs as another user.
     """
+    import pwd  # noqa: PLC0415 - Windows lacks it, and has to import apps with this handler
+
     me = pwd.getpwuid(os.getuid())
     if user is not None and user != me.pw_name:
         raise NoRetry(
@@ -109,9 +111,14 @@ def _wait(ctx: Context, process: subprocess.Popen[bytes]) -> int:
         except subprocess.TimeoutExpired:
             if terminated is None and ctx.cancelled:
                 terminated = time.monotonic()
-                os.killpg(process.pid, signal.SIGTERM)
+                _signal_group(process.pid, signal.SIGTERM)
             elif terminated is not None and time.monotonic() - terminated > GRACE:
-                os.killpg(process.pid, signal.SIGKILL)
+                _signal_group(process.pid, signal.SIGKILL)
+
+
+def _signal_group(group: int, number: int) -> None:
+    with suppress(PermissionError):  # the answer of macOS if the command has just ended
+        os.killpg(group, number)
 
 
 def _keep_end(stream: IO[bytes], kept: bytearray) -> None:

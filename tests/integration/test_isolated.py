@@ -18,7 +18,7 @@ from rota.sched.base.ids import RunKey
 from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
-from rota.workers import isolated
+from rota.workers import isolated, worker_processes
 from rota.workers.attempt import Attempt, DeliveredRun
 from rota.workers.isolated import CannotStart, Isolated, ProcessDied
 from rota.workers.judge_attempt import judge
@@ -285,6 +285,26 @@ async def test_a_command_and_its_child_processes_have_ended_when_its_timeout_is_
                 await found.run(attempt_of("rota_command", timeout=1, command=command))
             pids = pid_file.read_text().split() if pid_file.exists() else []
             assert gone(*map(int, pids))
+
+
+@pytest.mark.skipif(not Path("/bin/ps").exists(), reason="ps is not installed")
+@pytest.mark.parametrize("waitid", [True, False])
+async def test_processes_run_die_and_are_killed_with_their_sessions_as_on_macos(tmp_path, monkeypatch, waitid):
+    """macOS has no /proc, no `os.waitid` before Python 3.13, and refuses a signal to a group of zombies."""
+    monkeypatch.setattr(worker_processes, "_sessions_in_proc", worker_processes._sessions_by_ps)
+    monkeypatch.setattr(os, "killpg", Mock(side_effect=PermissionError))
+    if not waitid:
+        monkeypatch.delattr(os, "waitid", raising=False)
+    async with pool() as found:
+        assert await result(found, "echo", value=1) == 1
+        with pytest.raises(ProcessDied, match="exit code 3"):
+            await found.run(attempt_of("dies", way="exit"))
+        task = asyncio.create_task(found.run(attempt_of("hangs", way="program", pid_file=str(tmp_path / "pids"))))
+        pids = await pids_in(tmp_path / "pids")
+        task.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        assert end_soon(*pids)
 
 
 async def test_the_timeout_starts_when_the_process_is_ready(tmp_path, monkeypatch):

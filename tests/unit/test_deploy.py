@@ -79,3 +79,11 @@ def test_the_commands_of_the_guide_name_units_files_and_resources_that_exist():
     for short, kind in (("job", "Job"), ("deploy", "Deployment")):
         (name,) = re.findall(rf" {short}/(\S+)", kubectl)
         assert re.search(rf"kind: {kind}\nmetadata:\s+\{{?name: {name}\b", applied)
+
+
+def test_the_home_of_the_members_is_not_hidden_from_them():
+    """libpq gives up TLS if it cannot look into the home folder."""
+    unit = (UNITS / "rota-.service.d" / "common.conf").read_text()
+    (state,) = re.findall(r"^StateDirectory=(.+)$", unit, re.MULTILINE)
+    assert f"\nEnvironment=HOME=/var/lib/{state}\n" in unit
+    assert f"useradd --system --home-dir /var/lib/{state} " in (FILES.parent / "docs/guides/deploying.md").read_text()
