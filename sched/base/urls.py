@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -25,6 +25,11 @@ A client notices a frozen broker after 2 x (heartbeat + 5) seconds. The broker n
 heartbeats. Until then it sends messages to that worker, and they wait there.
 """
 
+CONNECT_SECONDS = 5.0
+HANDSHAKE_SECONDS = 10.0
+"""The additional time for TLS and the login, if the URL has one host and no `connection_timeout`."""
+
+_NEXT_URL = re.compile(r"[;,](?=[a-z+]+://)")
 _UNESCAPED = re.compile(r"\s|%(?![0-9A-Fa-f]{2})|%00")
 
 
@@ -42,7 +47,10 @@ def split_url(url: str) -> SplitResult:
     if authority.count("@") <= 1 and "@" not in "".join(rest):
         with suppress(ValueError):  # the message quotes the URL
             if url.isprintable() and not _UNESCAPED.search(url):
-                return urlsplit(url)
+                login, at, hosts = authority.rpartition("@")
+                # Python refuses a list with an IPv6 address, so it gets one host at a time.
+                each = [urlsplit(url.replace(authority, login + at + host, 1)) for host in hosts.split(",")]
+                return each[0]._replace(netloc=authority) if len(each) > 1 else each[0]
     raise ValueError(
         "a special character in it is not escaped: write @ as %40, / as %2F, # as %23, % as %25, a space as %20"
     )
@@ -77,8 +85,17 @@ class BrokerAddress:
     masked: str
     tls: Tls | None = None
     heartbeat: int = HEARTBEAT
-    connect_timeout: float = 5.0
+    connect_timeout: float = CONNECT_SECONDS
     namespace: str = ""
+    open_timeout: float = field(default=CONNECT_SECONDS + HANDSHAKE_SECONDS, compare=False)
+    """The time limit for one host, from the first packet to the end of the login."""
+    others: tuple[tuple[str, int], ...] = ()
+    """The hosts and ports of further nodes of the same cluster."""
+
+    def nodes(self, first: int = 0) -> list[BrokerAddress]:
+        """Returns an address for each host. The list starts at the host with the number `first`, and wraps around."""
+        each = [replace(self, host=host, port=port, others=()) for host, port in ((self.host, self.port), *self.others)]
+        return each[first % len(each) :] + each[: first % len(each)]
 
     @property
     def place(self) -> str:
@@ -94,14 +111,30 @@ def parse_broker(url: str, namespace: str = "") -> BrokerAddress:
     `heartbeat` (seconds) and `connection_timeout` (milliseconds). An amqps URL can also have `cacertfile`, `certfile`, `keyfile`,
     `password`, `server_name_indication` and `verify` (`verify_peer` or `verify_none`).
 
+    The nodes of a cluster are `host:port,host:port`, or whole URLs with `;` between them, as Celery writes them.
+
     Raises UsageError with the masked URL if it is invalid.
     """
     try:
-        return _parse(url, namespace)
+        return _join([_parse(each, namespace) for each in (_NEXT_URL.split(url) if isinstance(url, str) else [url])])
     except ValueError as error:
         raise UsageError(
             f"broker URL {shown(url)} cannot be used: {error}. Write amqp://user:password@host:5672/vhost"
         ) from None
+
+
+def _join(addresses: list[BrokerAddress]) -> BrokerAddress:
+    first = addresses[0]
+    if any(
+        replace(each, host=first.host, port=first.port, others=first.others, masked=first.masked) != first
+        for each in addresses
+    ):
+        raise ValueError("its URLs differ in more than host and port, but they have to name nodes of one cluster")
+    others = tuple((node.host, node.port) for each in addresses for node in each.nodes())[1:]
+    masked = ";".join(each.masked for each in addresses)
+    return replace(
+        first, others=others, masked=masked, open_timeout=first.connect_timeout if others else first.open_timeout
+    )
 
 
 def _parse(url: str, namespace: str) -> BrokerAddress:
@@ -118,14 +151,16 @@ def _parse(url: str, namespace: str) -> BrokerAddress:
         if name == "heartbeat":
             times["heartbeat"] = _whole(name, value, 3600)
         elif name == "connection_timeout":
-            times["connect_timeout"] = _whole(name, value, 600_000) / 1000
+            times["connect_timeout"] = times["open_timeout"] = _whole(name, value, 600_000) / 1000
         else:
             tls |= _tls_option(name, value)
     if tls and not secure:
         raise ValueError("it has options that only amqps supports")
+    (host, port), *others = _hosts(parts, 5671 if secure else 5672)
     return BrokerAddress(
-        host=parts.hostname or "localhost",
-        port=_port(parts) or (5671 if secure else 5672),
+        host=host,
+        port=port,
+        others=tuple(others),
         user=unquote(parts.username) if parts.username else "guest",
         password=password,
         vhost=_vhost(parts.path),
@@ -134,6 +169,13 @@ def _parse(url: str, namespace: str) -> BrokerAddress:
         namespace=namespace,
         **times,
     )
+
+
+def _hosts(parts: SplitResult, port: int) -> list[tuple[str, int]]:
+    places = [parts._replace(netloc=place) for place in parts.netloc.rpartition("@")[2].split(",")]
+    if ";" in parts.netloc.rpartition("@")[2] or (len(places) > 1 and not all(place.hostname for place in places)):
+        raise ValueError("its hosts cannot be read: write several as host:port,host:port")
+    return [(place.hostname or "localhost", _port(place) or port) for place in places]
 
 
 def _port(parts: SplitResult) -> int | None:

@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 P = ParamSpec("P")
 
-STACK_TIMEOUT = 10.0
-"""The time limit for opening an AMQP connection over an existing TCP connection, in seconds."""
 CLOSE_TIMEOUT = 5.0
 """The time limit for the closing handshake, in seconds. After that, the socket is dropped."""
 
@@ -58,6 +56,8 @@ class Wire(AsyncioConnection):
         self.lost: asyncio.Future[str] = self._loop.create_future()
         """Done as soon as the connection has ended. The result is the reason, for people."""
         self.reason: str | None = None
+        self.node = 0
+        """The number of its host in the URL."""
         self._aborted = False
         super().__init__(parameters, custom_ioloop=self._loop, **callbacks)
 
@@ -87,11 +87,26 @@ class Wire(AsyncioConnection):
                 await asyncio.wait([self.lost], timeout=1.0)
 
 
-async def connect(address: BrokerAddress, name: str) -> Wire:
-    """Opens a connection. `name` identifies it in RabbitMQ's management tools.
+async def connect(address: BrokerAddress, name: str, first: int = 0) -> Wire:
+    """Opens a connection to the first host that accepts it, from the one with the number `first` on.
 
-    Raises LoginRefused if the broker rejects the user, password or vhost, and Unreachable for any other failure or a timeout.
+    `name` identifies it in RabbitMQ's management tools. Raises LoginRefused if the broker rejects the user, password or vhost, and
+    Unreachable for any other failure or a timeout.
     """
+    failures: list[Unreachable] = []
+    for number, node in enumerate(address.nodes(first), first):
+        try:
+            wire = await _connect(node, name)
+        except Unreachable as error:
+            failures.append(error)
+        else:
+            wire.node = number % (len(address.others) + 1)
+            return wire
+    # A node that is starting or stopping can look as if it refused the login, so a refusal counts only if no node accepts.
+    raise next((error for error in failures if isinstance(error, LoginRefused)), failures[-1])
+
+
+async def _connect(address: BrokerAddress, name: str) -> Wire:
     tolerate_odd_headers()
     opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -109,7 +124,7 @@ async def connect(address: BrokerAddress, name: str) -> Wire:
         on_close_callback=guarded(end),
     )
     try:
-        async with asyncio.timeout(address.connect_timeout + STACK_TIMEOUT + 1):
+        async with asyncio.timeout(address.open_timeout + 1):
             await opened
     except TimeoutError:
         wire.abort("opening took too long")
@@ -162,7 +177,7 @@ def parameters(address: BrokerAddress, name: str) -> pika.ConnectionParameters:
         credentials=pika.PlainCredentials(address.user, address.password),
         heartbeat=address.heartbeat,
         socket_timeout=address.connect_timeout,
-        stack_timeout=address.connect_timeout + STACK_TIMEOUT,
+        stack_timeout=address.open_timeout,
         connection_attempts=1,
         # A larger message would close the connection each time that it arrives, and so block its queue.
         max_inbound_message_body_size=pika.ConnectionParameters.MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT,

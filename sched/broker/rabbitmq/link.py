@@ -64,6 +64,7 @@ class BrokerLink:
         self._on_up = on_up
         self._store: str | None = None
         self._wire: Wire | None = None
+        self._next_node = 0
         self._task: asyncio.Task[None] | None = None
         self._error: Exception | None = None
         self._news = asyncio.Event()
@@ -81,7 +82,9 @@ class BrokerLink:
             pika.setLevel(logging.CRITICAL)  # pika logs each failed attempt several times, and the link logs it once
         self._task = asyncio.create_task(self._run(), name=f"broker link {self.name}")
         try:
-            async with asyncio.timeout(FIRST_ATTEMPT if wait is None else wait):
+            async with asyncio.timeout(
+                FIRST_ATTEMPT + len(self.address.others) * self.address.open_timeout if wait is None else wait
+            ):
                 await self._first_attempt(until_up=wait is not None)
         except TimeoutError:
             if wait is not None:
@@ -175,7 +178,8 @@ class BrokerLink:
 
     async def _live(self) -> NoReturn:
         """Opens one connection and serves until it ends. Raises the reason for its end."""
-        wire = await connect(self.address, self.name)
+        wire = await connect(self.address, self.name, self._next_node)
+        self._next_node = wire.node + 1  # if this connection ends, its node is the least likely to answer
         try:
             if self._store is not None:
                 await claim(wire, self.address, self._store)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING, Any
@@ -36,6 +36,14 @@ class BrokerPolicy:
 
 def dropping_policies(address: BrokerAddress) -> list[BrokerPolicy]:
     """Queries the management API on its default port, as the user in the broker URL. Raises Unreachable."""
+    *nodes, last = address.nodes()
+    for node in nodes:
+        with suppress(Unreachable):
+            return _ask(node)
+    return _ask(last)
+
+
+def _ask(address: BrokerAddress) -> list[BrokerPolicy]:
     connection: HTTPConnection
     if address.tls:
         connection = HTTPSConnection(address.host, TLS_PORT, timeout=TIMEOUT, context=tls_context(address, address.tls))

@@ -17,7 +17,7 @@ import aio_pika
 from aio_pika import exceptions
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import DIRECT_REPLY, Publish
-from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, STACK_TIMEOUT, tls_context
+from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, tls_context
 from rota.sched.broker.rabbitmq.namespace import Namespace
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class Session:
         """Connects. Raises Lost if another try may succeed, and Unreachable if someone has to correct something first."""
         address = self._address
         try:
-            await self._do(self._open(), address.connect_timeout + STACK_TIMEOUT)
+            await self._do(self._open(), address.open_timeout)
         except Lost as lost:
             causes = [lost.__cause__, lost.__cause__ and lost.__cause__.__cause__]
             if any(isinstance(each, ssl.SSLCertVerificationError) for each in causes):
@@ -279,7 +279,7 @@ class Dialer:
         prepare: Callable[[Session], Awaitable[None]],
         pause: Callable[[], float],
     ) -> None:
-        self._address = address
+        self._nodes = deque(address.nodes())
         self._name = name
         self._prepare = prepare
         self._pause = pause
@@ -309,7 +309,15 @@ class Dialer:
         if self._session is not None:
             await self._session.close()
             await asyncio.sleep(self._pause())
-        session = self._session = Session(self._address, self._name)
+        for _ in range(len(self._nodes) - 1):
+            with suppress(Lost, Unreachable):
+                return await self._open_next()
+        return await self._open_next()
+
+    async def _open_next(self) -> Session:
+        """The hosts take turns, so the one whose session has ended is tried last."""
+        session = self._session = Session(self._nodes[0], self._name)
+        self._nodes.rotate(-1)
         try:
             await session.open()
             await self._prepare(session)

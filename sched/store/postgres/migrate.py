@@ -12,6 +12,8 @@ from alembic.config import Config
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
 from rota.sched.store.postgres import migrations, versions
+from rota.sched.store.postgres.connections import engines
+from rota.sched.store.postgres.connections.hosts import Hosts
 from rota.sched.store.postgres.connections.link import translate
 
 TRIES = 30
@@ -21,12 +23,12 @@ PAUSE_SECONDS = 1.5
 """The time between two tries, in which members catch up."""
 
 
-def upgrade(engine_url: str) -> str:
+def upgrade(url: str) -> str:
     """Upgrades the schema in one transaction and under a lock. Returns its version, which may be that of the next release.
 
     Raises NotMigrated if the schema is too new, and Unreachable if a table stays locked.
     """
-    engine = sa.create_engine(engine_url, poolclass=sa.NullPool)
+    engine = engines.engine(Hosts(f"postgresql://{url.partition('://')[2]}"), "migrate", 1)
     for _ in range(TRIES):
         try:
             with engine.begin() as connection:
@@ -34,6 +36,8 @@ def upgrade(engine_url: str) -> str:
         except sa.exc.DBAPIError as error:
             if not isinstance(error.orig, (errors.LockNotAvailable, errors.DeadlockDetected)):
                 raise translate(error.orig if isinstance(error.orig, Exception) else error) from None
+        finally:
+            engine.dispose()
         time.sleep(PAUSE_SECONDS)
     raise Unreachable(
         f"the migration could not lock its tables in {TRIES} tries, and has changed nothing: "

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import psycopg
 from psycopg import errors
-from psycopg.conninfo import conninfo_to_dict
 from rota.sched.base.errors import StoreFault, Unreachable, UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.masks import mask
@@ -17,16 +16,15 @@ from rota.sched.store.base import BaseStore
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.connections.forbid_commit import seal
+from rota.sched.store.postgres.connections.hosts import Hosts
 from rota.sched.store.postgres.connections.link import (
     AsyncLink,
     Link,
     PlainRows,
-    connect_options,
     day_is_missing,
     driving,
 )
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
-from rota.sched.store.postgres.connections.session import BACKEND, pooled
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.jobs.access import Access
 from rota.sched.store.postgres.jobs.admission import Admission
@@ -102,41 +100,33 @@ class PostgresStore(
         self.schedulers = {}
         scheme, _, rest = url.partition("://")
         try:
-            _check(url, f"postgresql://{rest}")
+            self._hosts = _hosts(url, f"postgresql://{rest}")
         except ValueError as error:
             expected = "expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
             raise UsageError(f"store URL {shown(url)}: {expected}; {error}") from None
         self.url = f"postgresql://{rest}"
-        self._engine_url = f"postgresql+psycopg://{rest}"
         self.masked_url = f"{scheme}://{mask(url).partition('://')[2]}"
         self._headroom = Headroom(self.link("headroom"))
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
         """A new synchronous connection, opened at first use. It gives up a transaction after `seconds`."""
-        return Link(self.url, purpose, seconds)
+        return Link(self._hosts, purpose, seconds)
 
     def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
         """The asyncio twin of `link`."""
-        return AsyncLink(self.url, purpose, seconds)
+        return AsyncLink(self._hosts, purpose, seconds)
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
         """A pool of `size` connections for the transactions of handlers."""
-        import sqlalchemy as sa  # noqa: PLC0415 - only workers need it, and importing it takes a quarter of a second
+        from rota.sched.store.postgres.connections import engines  # noqa: PLC0415 - importing sqlalchemy takes a quarter of a second
 
-        engine = sa.create_engine(self._engine_url, **self._pool(purpose, size))
-        sa.event.listen(engine, "connect", _check_for_pooler)
-        sa.event.listen(engine, "handle_error", _discard_read_only)
-        return engine
+        return engines.engine(self._hosts, purpose, size)
 
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
         """The asyncio twin of `engine`."""
-        import sqlalchemy as sa  # noqa: PLC0415 - as above
-        from sqlalchemy.ext.asyncio import create_async_engine  # noqa: PLC0415
+        from rota.sched.store.postgres.connections import engines  # noqa: PLC0415 - as above
 
-        engine = create_async_engine(self._engine_url, **self._pool(purpose, size))
-        sa.event.listen(engine.sync_engine, "connect", _check_for_pooler)
-        sa.event.listen(engine.sync_engine, "handle_error", _discard_read_only)
-        return engine
+        return engines.async_engine(self._hosts, purpose, size)
 
     def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
         """Keeps a handler from ending the transaction on `connection` (see `forbid_commit.py`)."""
@@ -241,23 +231,11 @@ class PostgresStore(
 
         return outages(connection, error)
 
-    @staticmethod
-    def _pool(purpose: str, size: int) -> dict[str, Any]:
-        options = connect_options(purpose)
-        del options["autocommit"]
-        return {
-            "pool_size": size,
-            "max_overflow": 0,
-            "pool_timeout": 30,
-            "pool_use_lifo": True,  # few busy server processes are faster than many that take turns
-            "connect_args": options,
-        }
-
     def migrate(self) -> str:
         """Upgrades the schema under a lock and returns its version. Idempotent."""
         from rota.sched.store.postgres.migrate import upgrade  # noqa: PLC0415 - as above
 
-        version = upgrade(self._engine_url)
+        version = upgrade(self.url)
         with closing(self.link("migrate")) as link:
             link.run(make_history())
         return version
@@ -283,30 +261,13 @@ def _rows(connection: sa.Connection) -> PlainRows:
     return rows
 
 
-def _check(url: str, driver_url: str) -> None:
+def _hosts(url: str, driver_url: str) -> Hosts:
     """Raises ValueError for a URL that cannot be used. Unlike libpq's errors, the message contains no part of the URL."""
     parts = split_url(url)
-    try:
-        usable = parts.path.strip("/") and parts.port != 0 and conninfo_to_dict(driver_url)
-    except (ValueError, psycopg.Error):
-        usable = None
-    if not usable:
-        raise ValueError("its host, port, database or options cannot be read")
-
-
-def _check_for_pooler(connection: Any, _record: object) -> None:
-    """Turns prepared statements off for a new connection of an engine if it goes through a pooler."""
-    with closing(connection.cursor()) as cursor:
-        cursor.execute(BACKEND)
-        ((backend,),) = cursor.fetchall()
-    connection.rollback()
-    pooled(getattr(connection, "driver_connection", connection), backend)
-
-
-def _discard_read_only(context: sa.ExceptionContext) -> None:
-    """Discards a read-only connection, and all older ones, instead of returning it to the pool."""
-    if isinstance(context.original_exception, errors.ReadOnlySqlTransaction):
-        context.is_disconnect = True
+    with suppress(psycopg.Error, UnicodeError):
+        if parts.path.strip("/"):
+            return Hosts(driver_url)
+    raise ValueError("its host, port, database or options cannot be read")
 
 
 if TYPE_CHECKING:

@@ -102,12 +102,16 @@ class _Block:
 
     def begin(self) -> None:
         driver: Any = self._connection.connection.driver_connection
-        self._block = driver.transaction()
+        self._driver, self._block = driver, driver.transaction()
         with_driver(self._connection, lambda _: getattr(self._block, self._enter)())
 
     def end(self, error: BaseException | None) -> None:
         leave = getattr(self._block, self._exit)
-        with_driver(self._connection, lambda _: leave(error and type(error), error, None))
+        self._driver.committing = error is None
+        try:
+            with_driver(self._connection, lambda _: leave(error and type(error), error, None))
+        finally:
+            self._driver.committing = False
 
 
 class _Checking:

@@ -27,47 +27,28 @@ from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.postgres.connections.loaders import own_adapters
 from rota.sched.store.postgres.connections.session import BACKEND, Session
+from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, SilenceError
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Work, run_awaited, run_now
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
+    from rota.sched.store.postgres.connections.hosts import Hosts
     from rota.sched.store.transaction import Steps, Transaction
 
 T = TypeVar("T")
-CONNECT_SECONDS = 10
 IDLE_SECONDS = 1.0
 """A connection that was idle for longer is tested with a round trip, because some proxies drop connections without a word."""
 _TRIES = 6
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
-class _SilenceError(psycopg.InterfaceError):
-    """The server has not answered in time. The asyncio driver would report a TimeoutError as a closed connection."""
-
-
 # A read-only session is connected to a standby, or to a former primary. A new connection finds the current primary.
 _LOST = (psycopg.OperationalError, psycopg.InterfaceError, errors.ReadOnlySqlTransaction, OSError)
 _NOT_WRITTEN = (errors.ReadOnlySqlTransaction, errors.DiskFull)
-_LATE = (TimeoutError, _SilenceError, errors.ConnectionTimeout, errors.QueryCanceled)
+_LATE = (TimeoutError, SilenceError, errors.ConnectionTimeout, errors.QueryCanceled)
 _TEMPORARY = {"08", "25", "40", "53", "55", "57", "58"}
 """Classes of temporary SQLSTATEs: lost connections, standbys, lack of resources, shutdowns and timeouts."""
-
-
-def connect_options(purpose: str) -> dict[str, Any]:
-    """Options for every connection: limited waits, detection of dead peers, and a name in pg_stat_activity."""
-    return {
-        "autocommit": True,
-        "application_name": f"rota {purpose}",
-        "client_encoding": "UTF8",
-        "connect_timeout": CONNECT_SECONDS,
-        "keepalives_idle": 10,
-        "keepalives_interval": 5,
-        "keepalives_count": 3,
-        "tcp_user_timeout": 30_000,
-    }
 
 
 def translate(error: Exception, *, sent: bool = False) -> RotaError:
@@ -103,7 +84,7 @@ def _outage(error: Exception) -> str:
         return f"the store is read-only: {line}; {hint}"
     if isinstance(error, errors.DiskFull):
         return f"the store cannot write: {line}; free some disk space"
-    if isinstance(error, (TimeoutError, _SilenceError)):
+    if isinstance(error, (TimeoutError, SilenceError)):
         return "the store does not answer: is its host overloaded, or does a commit wait for a standby?"
     return f"the store cannot be reached: {line}; is Postgres running, and is ROTA_STORE right?"
 
@@ -128,38 +109,6 @@ def _missing_days() -> Steps[None]:
     yield from make_days(-1, 2)
 
 
-class _Waiting:
-    """A connection that raises an error if it still waits for the server at `deadline` (monotonic time).
-
-    It does not cancel the statement. A frozen server would not respond to that, and a commit that waits for a standby would
-    then succeed without the standby.
-    """
-
-    deadline = math.inf
-
-    def bounded(self, gen: Generator[Any, Any, T]) -> Generator[Any, Any, T]:
-        """Wraps the driver's generator, which receives a false value several times a second while no data arrives."""
-        ready = None
-        try:
-            while True:
-                ready = yield gen.send(ready)
-                if not ready and time.monotonic() > self.deadline:
-                    raise _SilenceError
-        except StopIteration as done:
-            value: T = done.value
-            return value
-
-
-class _Connection(_Waiting, psycopg.Connection[Any]):
-    def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
-        return super().wait(self.bounded(gen), *args, **options)
-
-
-class _AsyncConnection(_Waiting, psycopg.AsyncConnection[Any]):
-    async def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
-        return await super().wait(self.bounded(gen), *args, **options)
-
-
 class _Link:
     """The shared code of both links. The connection opens when needed, and closes if its state is in doubt."""
 
@@ -170,8 +119,8 @@ class _Link:
     _incoming: selectors.BaseSelector
     _used_at = 0.0
 
-    def __init__(self, url: str, purpose: str, seconds: float, kind: type[_Connection | _AsyncConnection]) -> None:
-        self._url = url
+    def __init__(self, hosts: Hosts, purpose: str, seconds: float, kind: type[Connection | AsyncConnection]) -> None:
+        self._hosts = hosts
         self._purpose = purpose
         self._seconds = seconds
         self._kind = kind
@@ -197,6 +146,9 @@ class _Link:
                 if tries < _TRIES and (days_missing or _can_retry(error)):
                     yield from self._rollback()
                     continue
+                if isinstance(error, errors.ReadOnlySqlTransaction) and self._hosts.several and tries == 1:
+                    yield from self._drop()  # nothing was written, and another host may accept it
+                    continue
                 yield from (self._drop() if isinstance(error, _LOST) else self._rollback())
                 raise translate(error, sent=True) from error
             except Exception:
@@ -211,7 +163,7 @@ class _Link:
         kept = self._kept
         connection = yield from self._open(deadline)
         autocommit = self._session.autocommit(txn)
-        harmless = True
+        harmless, connection.committing = True, autocommit and self._hosts.several
         try:
             if autocommit:
                 if kept and not txn.again and self._in_doubt():
@@ -226,6 +178,7 @@ class _Link:
             yield from self._drop()
             return (yield from self._once(txn, deadline))
         value = yield from driving(connection, txn.steps())
+        connection.committing = True
         yield connection.execute("rollback" if txn.dry else "commit", prepare=False)
         return value
 
@@ -243,10 +196,12 @@ class _Link:
 
     def _open(self, deadline: float = math.inf) -> Work[Any]:
         """Opens the connection if necessary. Its waits end at `deadline`."""
+        if self._kept and self._connection.left:
+            yield from self._drop()
         if not self._kept:
             try:
-                self._connection = yield self._kind.connect(self._url, **self._options(deadline))
-                self._connection.deadline = deadline
+                self._connection = yield from self._hosts.connect(self._kind, self._purpose, deadline, autocommit=True)
+                self._connection.deadline = min(deadline, time.monotonic() + self._seconds)
                 cursor = yield self._connection.execute(BACKEND, prepare=False)
                 self._session = Session(self._connection, (yield cursor.fetchall())[0][0])
                 self._cursor, self._incoming = self._connection.cursor(), _Selector()
@@ -256,12 +211,8 @@ class _Link:
             except (psycopg.Error, OSError) as error:
                 yield from self._drop()
                 raise translate(error) from error
-        self._connection.deadline = deadline
+        self._connection.deadline, self._connection.committing = deadline, False
         return self._connection
-
-    def _options(self, deadline: float) -> dict[str, Any]:
-        left = max(1, min(CONNECT_SECONDS, deadline - time.monotonic()))
-        return {**connect_options(self._purpose), "connect_timeout": int(left)}
 
     def _rollback(self) -> Work[None]:
         try:
@@ -279,8 +230,8 @@ class _Link:
 class AsyncLink(_Link):
     """An asyncio connection for one purpose. Tasks can share it: their transactions run one after the other."""
 
-    def __init__(self, url: str, purpose: str, seconds: float = PATIENCE) -> None:
-        super().__init__(url, purpose, seconds, _AsyncConnection)
+    def __init__(self, hosts: Hosts, purpose: str, seconds: float = PATIENCE) -> None:
+        super().__init__(hosts, purpose, seconds, AsyncConnection)
         self._lock = asyncio.Lock()
 
     async def run(self, txn: Transaction[T]) -> T:
@@ -296,9 +247,9 @@ class AsyncLink(_Link):
         finally:
             self._lock.release()
 
-    async def connection(self) -> psycopg.AsyncConnection[Any]:
+    async def connection(self) -> AsyncConnection:
         """The connection, opened if necessary."""
-        connection: psycopg.AsyncConnection[Any] = await run_awaited(self._open())
+        connection: AsyncConnection = await run_awaited(self._open())
         return connection
 
     async def close(self) -> None:
@@ -309,8 +260,8 @@ class AsyncLink(_Link):
 class Link(_Link):
     """The synchronous twin, for heartbeat threads and clients. Do not share it between threads."""
 
-    def __init__(self, url: str, purpose: str, seconds: float = PATIENCE) -> None:
-        super().__init__(url, purpose, seconds, _Connection)
+    def __init__(self, hosts: Hosts, purpose: str, seconds: float = PATIENCE) -> None:
+        super().__init__(hosts, purpose, seconds, Connection)
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""

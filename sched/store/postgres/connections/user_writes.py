@@ -7,6 +7,7 @@ which one has failed. They are unnamed prepared statements, so a pooler needs to
 from __future__ import annotations
 
 import selectors
+import time
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
@@ -17,12 +18,14 @@ from psycopg.adapt import PyFormat, Transformer
 from psycopg.pq import ExecStatus
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store.postgres.connections.session import IDLE_SECONDS
+from rota.sched.store.postgres.connections.waits import POLL_SECONDS
 from rota.sched.store.user_writes import WriteFailed, execute_each
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from psycopg.pq.abc import PGconn, PGresult
+    from psycopg.pq.abc import PGresult
+    from rota.sched.store.postgres.connections.waits import Connection
     from rota.sched.store.user_writes import Patience, Write
 
 TURN = 0x726F_7461_7772_6974
@@ -88,7 +91,7 @@ def _pipeline(connection: sa.Connection, writes: Sequence[Write], first: int) ->
             raise WriteFailed(position) from _wrapped(error, statement)
         bound.append((statement, adapt.types, adapt.formats, dumped))
     try:
-        failed = _exchange(driver.pgconn, bound)
+        failed = _exchange(driver, bound)
     except BaseException as error:
         connection.invalidate()  # it is still in pipeline mode
         if isinstance(error, Exception):
@@ -99,8 +102,9 @@ def _pipeline(connection: sa.Connection, writes: Sequence[Write], first: int) ->
         raise WriteFailed(first + index) from _wrapped(errors.error_from_result(result), writes[index].statement)
 
 
-def _exchange(server: PGconn, bound: Sequence[tuple[SqlText, Any, Any, Any]]) -> tuple[int, PGresult] | None:
+def _exchange(driver: Connection, bound: Sequence[tuple[SqlText, Any, Any, Any]]) -> tuple[int, PGresult] | None:
     """Sends statements with their types, formats and values. Returns the index and the result of the first failure, if any."""
+    server = driver.pgconn
     server.enter_pipeline_mode()
     asked, prepared, failed = [], None, None
     for index, (statement, types, formats, values) in enumerate(bound):
@@ -111,14 +115,16 @@ def _exchange(server: PGconn, bound: Sequence[tuple[SqlText, Any, Any, Any]]) ->
         server.send_query_prepared(b"", values, formats)
         asked.append(index)
     server.pipeline_sync()
-    for number, result in enumerate(_results(server)):
+    for number, result in enumerate(_results(driver)):
         if result.status == ExecStatus.FATAL_ERROR and failed is None:
             failed = asked[min(number, len(asked) - 1)], result
     server.exit_pipeline_mode()
     return failed
 
 
-def _results(server: PGconn) -> Iterator[PGresult]:
+def _results(driver: Connection) -> Iterator[PGresult]:
+    server = driver.pgconn
+    since = asked = time.monotonic()
     with _Selector() as selector:
         selector.register(server.socket, selectors.EVENT_READ)
         while True:
@@ -131,7 +137,8 @@ def _results(server: PGconn) -> Iterator[PGresult]:
                     return
                 else:
                     yield result
-            selector.select()
+            while not selector.select(POLL_SECONDS):
+                asked = driver.still_waiting(since, asked)
             server.consume_input()
 
 

@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.shared import Shared
+from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    import psycopg
+    from rota.sched.store.postgres.connections.waits import AsyncConnection
 
 log = logging.getLogger(__name__)
 
@@ -41,6 +44,7 @@ class Listening(Shared):
                 if link.pooled:
                     log.info("the store is behind a pooler, so schedulers poll for due jobs once a second")
                     return
+                connection.deadline = time.monotonic() + PATIENCE
                 await connection.execute(f"listen {WAKE_CHANNEL}")
                 self.listening = True
                 self._hear("0", wake, cancelled)  # earlier notifications were missed
@@ -72,13 +76,18 @@ class Listening(Shared):
         wake()
 
 
-async def _notifications(connection: psycopg.AsyncConnection[object], hear: Callable[[str], None]) -> None:
-    """Calls `hear` for each notification. The driver's own iterator would wake up ten times a second."""
+async def _notifications(connection: AsyncConnection, hear: Callable[[str], None]) -> None:
+    """Calls `hear` for each notification, until the process leaves the server for another host.
+
+    The driver's own iterator would wake up ten times a second.
+    """
     loop, readable, socket = asyncio.get_running_loop(), asyncio.Event(), connection.fileno()
     loop.add_reader(socket, readable.set)
     try:
-        while True:
-            await readable.wait()
+        while not connection.left:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(AGAIN_SECONDS if connection.is_left else None):
+                    await readable.wait()
             readable.clear()
             connection.pgconn.consume_input()
             while note := connection.pgconn.notifies():

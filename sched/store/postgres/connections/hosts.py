@@ -1,0 +1,169 @@
+"""The hosts of a store's URL. Every connection that Rota opens starts here.
+
+With several hosts, a new connection goes to the first one that accepts writes, and the host that did so last is tried first.
+
+Silence alone does not show that a server is gone: a statement may be slow. So a connection that waits asks for a *survey*, in which
+a thread tries all hosts. If another host accepts writes and this one does not, the process leaves this one. If both do, it leaves the
+one with the older timeline. That is a former primary which has not heard of the promotion, and whose commits wait for a standby.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import threading
+import time
+from contextlib import closing
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import psycopg
+from psycopg import errors
+from psycopg.conninfo import conninfo_to_dict
+from rota.sched.store.postgres.connections.waits import Connection
+from rota.sched.store.transaction import Work, run_now
+
+if TYPE_CHECKING:
+    from rota.sched.store.postgres.connections.waits import AsyncConnection
+
+log = logging.getLogger(__name__)
+
+CONNECT_SECONDS = 10
+NEXT_HOST_SECONDS = 3
+"""The default `connect_timeout` for each of several hosts."""
+SURVEY_SECONDS = 0.5
+"""The shortest pause between two surveys."""
+_DEAD_PEERS = {"keepalives_idle": 10, "keepalives_interval": 5, "keepalives_count": 3, "tcp_user_timeout": 30_000}
+_PLACE = ("host", "hostaddr", "port")
+_TIMELINE = "select ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint"
+_NO_PRIMARY = -1
+
+
+class Hosts:
+    """The servers that a URL names. Threads can share it. Raises ValueError if hosts and ports or the timeout make no sense."""
+
+    def __init__(self, url: str) -> None:
+        self.given = given = dict[str, Any](conninfo_to_dict(url))
+        self.places = _places(given)
+        self.several = len(self.places) > 1
+        self._options: dict[str, Any] = _DEAD_PEERS | given | {"client_encoding": "UTF8"}
+        if self.several and given.get("target_session_attrs", "any") == "any":
+            self._options["target_session_attrs"] = "read-write"
+        wanted = self._options.get("target_session_attrs")
+        self._follows = self.several and wanted in {"read-write", "primary"}
+        self._writes = wanted == "read-write"
+        self._seconds = _timeout(given, NEXT_HOST_SECONDS if self.several else CONNECT_SECONDS)
+        self._first = 0
+        self._left = [-math.inf] * len(self.places)
+        """For each host, the start of the last survey that has found a better one."""
+        self._surveyor: threading.Thread | None = None
+        self._surveyed = -math.inf
+
+    def connect(
+        self, kind: type[Connection | AsyncConnection], purpose: str, deadline: float = math.inf, **options: Any
+    ) -> Work[Any]:
+        """Opens a connection, named after its purpose in pg_stat_activity. No further host is tried after `deadline`."""
+        failures: dict[int, psycopg.OperationalError] = {}
+        first, count = self._first, len(self.places)
+        for host in ((first + step) % count for step in range(count)):
+            began = time.monotonic()
+            if failures and began > deadline:
+                self._first = host
+                break
+            try:
+                connection = yield from self._dial(kind, host, purpose, deadline, **options)
+            except psycopg.OperationalError as error:
+                if not self.several:
+                    raise
+                failures[host] = error
+                continue
+            self._first = host
+            if self._follows:
+                connection.is_left, connection.suspect = partial(self._is_left, host, began), self.suspect
+                if failures:
+                    self.suspect()  # older connections may still be on a host that has failed
+            return connection
+        late = all(isinstance(error, errors.ConnectionTimeout) for error in failures.values())
+        reasons = ", ".join(f"{self._name(host)} ({_reason(error)})" for host, error in sorted(failures.items()))
+        raise (errors.ConnectionTimeout if late else psycopg.OperationalError)(f"no host can be used: {reasons}")
+
+    def suspect(self) -> None:
+        """Starts a survey, unless one is under way or has just ended. Does not wait for it."""
+        if not self._follows or time.monotonic() < self._surveyed + SURVEY_SECONDS:
+            return
+        if self._surveyor is None or not self._surveyor.is_alive():
+            self._surveyed = time.monotonic()
+            self._surveyor = surveyor = threading.Thread(target=self._survey, name="survey of hosts", daemon=True)
+            surveyor.start()
+
+    def _dial(
+        self, kind: type[Connection | AsyncConnection], host: int, purpose: str, deadline: float, **options: Any
+    ) -> Work[Any]:
+        seconds = int(max(1, min(self._seconds, deadline - time.monotonic())))
+        own: dict[str, Any] = {"application_name": f"rota {purpose}", "connect_timeout": seconds}
+        merged: dict[str, Any] = self._options | self.places[host] | own | options
+        return (yield kind.connect(**merged))
+
+    def _is_left(self, host: int, opened: float, connection: psycopg.BaseConnection[Any]) -> bool:
+        if self._left[host] > opened:
+            return True
+        return self._writes and connection.pgconn.parameter_status(b"default_transaction_read_only") == b"on"
+
+    def _survey(self) -> None:
+        began = time.monotonic()
+        timelines = [self._timeline(host) for host in range(len(self.places))]
+        ranks = [0 if timeline is None else timeline for timeline in timelines]
+        best = ranks.index(max(ranks))
+        for host, timeline in enumerate(timelines):
+            if timeline is not None and timeline < ranks[best]:
+                self._left[host] = began
+                if host == self._first:
+                    log.warning("leaving %s, because the store's primary is %s", self._name(host), self._name(best))
+                    self._first = best
+        self._surveyed = time.monotonic()
+
+    def _timeline(self, host: int) -> int | None:
+        """The number of a primary's timeline, which each promotion raises. None for a primary that does not tell it."""
+        try:
+            connection = run_now(self._dial(Connection, host, "survey", math.inf, autocommit=True))
+        except psycopg.Error:
+            return _NO_PRIMARY
+        with closing(connection):
+            connection.deadline = time.monotonic() + self._seconds
+            try:
+                return int(connection.execute(_TIMELINE).fetchone()[0])
+            except psycopg.Error:
+                return None
+
+    def _name(self, host: int) -> str:
+        place = self.places[host]
+        return f"{place.get('host') or place.get('hostaddr') or 'localhost'}:{place.get('port') or 5432}"
+
+
+def _places(given: dict[str, Any]) -> list[dict[str, str]]:
+    """The host, address and port of each server. As in libpq, a single port counts for all hosts."""
+    lists = {name: str(given[name]).split(",") for name in _PLACE if name in given}
+    count = max(len(lists.get("host", [""])), len(lists.get("hostaddr", [""])))
+    if not all(port == "" or (port.isdecimal() and 0 < int(port) < 65536) for port in lists.get("port", ())):
+        raise ValueError("a port is not a number from 1 to 65535")
+    if count == 1 and not lists.keys() & {"host", "hostaddr"}:
+        return [{}]  # the environment or a service file names the hosts
+    if len(lists.get("port", ())) == 1:
+        lists["port"] *= count
+    if any(len(values) != count for values in lists.values()):
+        raise ValueError("its lists of hosts and ports differ in length: give one port, or one for each host")
+    return [{name: values[host] for name, values in lists.items()} for host in range(count)]
+
+
+def _timeout(given: dict[str, Any], default: int) -> float:
+    """The seconds for each host. libpq reads 0 as no limit, but then a silent host would hide the others for ever."""
+    try:
+        seconds = int(float(given.get("connect_timeout") or os.environ.get("PGCONNECT_TIMEOUT") or 0))
+    except (ValueError, OverflowError):
+        raise ValueError("connect_timeout is not a number of seconds") from None
+    return seconds if seconds > 0 else default
+
+
+def _reason(error: Exception) -> str:
+    return " ".join(str(error).partition("\n")[0].rpartition("failed: ")[2].split())

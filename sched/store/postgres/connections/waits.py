@@ -1,0 +1,125 @@
+"""The connections that Rota opens, and how they wait for their server.
+
+A wait ends at a deadline, or when the process leaves the server for another host (`hosts.py`). It does not cancel the statement. A
+frozen server would not respond to that, and a commit that waits for a standby would then succeed without the standby.
+
+If someone else cancels such a commit, Postgres reports success with a warning, although a failover could still undo it. The connection
+then commits an empty record and waits for that, because a standby receives all records in order.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import psycopg
+from psycopg import generators, waiting
+from psycopg.pq import ExecStatus, TransactionStatus
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
+
+T = TypeVar("T")
+
+SUSPECT_SECONDS = 1.0, 10.0
+"""The shortest and the longest time between two surveys that one wait asks for. The time grows with the wait."""
+POLL_SECONDS = 0.1
+_EMPTY_RECORD = b"select pg_logical_emit_message(true, 'rota', '')"
+
+
+class SilenceError(psycopg.InterfaceError):
+    """The server has not answered in time. The asyncio driver would report a TimeoutError as a closed connection."""
+
+
+class _LeftError(psycopg.OperationalError):
+    """The process has left the server of a connection."""
+
+
+class _Waiting(psycopg.BaseConnection[Any]):
+    deadline = math.inf
+    """The end of all waits, in monotonic time."""
+    committing = False
+    """Whether the statement under way may commit. An interrupt then closes the connection, where the driver would cancel."""
+    is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
+    suspect: Callable[[], None] | None = None
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._cancelled_waits = cancelled = list[bool]()
+
+        def notice(
+            said: psycopg.errors.Diagnostic,
+        ) -> None:  # it has no reference to the connection, which would be a cycle
+            if said.source_function == "SyncRepWaitForLSN":
+                cancelled.append(True)
+
+        self.add_notice_handler(notice)
+
+    @property
+    def left(self) -> bool:
+        """Whether the open connection leads to a server that is not the primary any more."""
+        return self.is_left is not None and not self.closed and self.is_left(self)
+
+    def still_waiting(self, since: float, asked: float) -> float:
+        """Raises if a wait has to end. `asked` is its start, or the result of the last call."""
+        now = time.monotonic()
+        if now > self.deadline:
+            raise SilenceError
+        if self.suspect is None or now - since < SUSPECT_SECONDS[0]:
+            return asked
+        if self.left:
+            raise _LeftError("its server has stopped answering, and another host is the primary")
+        if now - asked < min(max(SUSPECT_SECONDS[0], (now - since) / 10), SUSPECT_SECONDS[1]):
+            return asked
+        self.suspect()
+        return now
+
+    def _bounded(self, gen: Generator[Any, Any, T]) -> Generator[Any, Any, T]:
+        """Wraps the driver's generator, which receives a false value several times a second while no data arrives."""
+        ready, since, asked = None, 0.0, 0.0
+        try:
+            while True:
+                ready = yield gen.send(ready)
+                if not ready:
+                    since = since or time.monotonic()
+                    asked = self.still_waiting(since, asked or since)
+        except StopIteration as done:
+            value: T = done.value
+        if self._cancelled_waits and self.pgconn.transaction_status == TransactionStatus.IDLE:
+            self._cancelled_waits.clear()
+            self.pgconn.send_query(_EMPTY_RECORD)
+            results = yield from self._bounded(generators.execute(self.pgconn))
+            if results[-1].status != ExecStatus.TUPLES_OK:
+                raise psycopg.OperationalError("a commit was cancelled before the standby had confirmed it")
+        return value
+
+    def _give_up(self, error: BaseException) -> None:
+        if isinstance(error, _LeftError) or (self.committing and not isinstance(error, Exception)):
+            self.pgconn.finish()
+
+
+class Connection(_Waiting, psycopg.Connection[Any]):
+    """A synchronous connection."""
+
+    def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
+        try:
+            if self.committing:
+                return waiting.wait(self._bounded(gen), self.pgconn.socket, interval=POLL_SECONDS)
+            return super().wait(self._bounded(gen), *args, **options)
+        except BaseException as error:
+            self._give_up(error)
+            raise
+
+
+class AsyncConnection(_Waiting, psycopg.AsyncConnection[Any]):
+    """An asyncio connection."""
+
+    async def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
+        try:
+            if self.committing:
+                return await waiting.wait_async(self._bounded(gen), self.pgconn.socket, interval=POLL_SECONDS)
+            return await super().wait(self._bounded(gen), *args, **options)
+        except BaseException as error:
+            self._give_up(error)
+            raise

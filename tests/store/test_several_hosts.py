@@ -1,0 +1,228 @@
+"""A store's URL with several hosts: each kind of connection finds the primary, and leaves a server that has stopped being it."""
+
+import asyncio
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from psycopg.conninfo import conninfo_to_dict
+from rota import Unreachable, UsageError
+from rota.sched.store import open_store
+from rota.sched.store.transaction import Query, transaction
+from servers import Postgres, process
+
+from tests.conftest import BOUND, own
+from tests.waiting import until, until_async
+
+PORT = "select current_setting('port')::int"
+WRITE = "insert into mark default values returning current_setting('port')::int"
+WAITS = "select pid from pg_stat_activity where wait_event = 'SyncRep'"
+
+
+@transaction()
+def ask(sql):
+    return (yield Query(sql))[0][0]
+
+
+def rows(url, sql):
+    with psycopg.connect(url, autocommit=True) as connection:
+        cursor = connection.execute(sql)
+        return cursor.fetchall() if cursor.description else None
+
+
+def answered(call):
+    """Repeats a call as members do. On a busy machine, a healthy host can miss a short `connect_timeout` too."""
+
+    def once():
+        with suppress(Unreachable, sa.exc.OperationalError):
+            return call()
+
+    return until(once)
+
+
+def set_for_all(server, name, value):
+    rows(f"{server.url}?options=-cdefault_transaction_read_only%3Doff", f"alter system set {name} = '{value}'")
+    rows(server.url, "select pg_reload_conf()")
+    until(lambda: rows(server.url, f"show {name}") == [(value,)])
+
+
+def lose_standby(server):
+    """From here on, commits wait. The checkpointer tells the sessions about the setting, so this waits for it too."""
+    set_for_all(server, "synchronous_standby_names", "gone")
+    for _ in range(2):
+        rows(server.url, "checkpoint")
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory):
+    """Two servers that accept writes. The second one has been promoted, so its timeline is newer."""
+    for start in own(Postgres, tmp_path_factory.mktemp("hosts")):
+        old, new = start(), start()
+        new.stop()
+        (new.data / "standby.signal").touch()
+        new.start()
+        assert rows(new.url, "select pg_promote()") == [(True,)]
+        for server in (old, new):
+            rows(server.url, "create table mark (id serial)")
+        yield old, new
+
+
+@pytest.fixture
+def pair(servers):
+    """The two servers, and a store that lists the older one first."""
+    old, new = servers
+    store = open_store(behind(new.url, port(old)))
+    yield old, new, store
+    old.thaw()
+    for server in servers:
+        set_for_all(server, "default_transaction_read_only", "off")
+        set_for_all(server, "synchronous_standby_names", "")
+
+
+def port(server):
+    return server.port("postgres")
+
+
+def behind(url, *ports, options=""):
+    login, _, rest = url.rpartition("@")
+    return f"{login}@{''.join(f'127.0.0.1:{each},' for each in ports)}{rest}{options}"
+
+
+@pytest.mark.parametrize(
+    "place",
+    [
+        "a:5432,b:5433/db",
+        "a,b/db",
+        "[::1]:5432,[::1]:5433,b/db",
+        "/db?host=a,b&port=5432",
+        "/db?host=a,b&port=5432,5433&target_session_attrs=primary",
+    ],
+)
+def test_the_forms_of_libpq_are_taken_and_masked(place):
+    store = open_store(f"postgresql://user:hunter2@{place}")
+    assert store.masked_url == f"postgresql://user:***@{place}"
+    store.engine("test", 1).dispose()
+
+
+@pytest.mark.parametrize(
+    ("place", "cause"),
+    [
+        ("a:1,b:x/db", "a port is not a number"),
+        ("a:1,b:0/db", "a port is not a number"),
+        ("/db?host=a,b,c&port=1,2", "differ in length"),
+        ("a,b/db?connect_timeout=2s", "connect_timeout is not a number"),
+    ],
+)
+def test_a_wrong_list_is_refused_with_its_cause(place, cause):
+    with pytest.raises(UsageError, match=cause) as refused:
+        open_store(f"postgresql://user:hunter2@{place}")
+    assert "hunter2" not in str(refused.value)
+
+
+def test_the_timeouts_of_the_url_reach_links_and_pools(store_url):
+    wanted = {"connect_timeout": "17", "tcp_user_timeout": "123000", "keepalives_idle": "7"}
+    store = open_store(store_url + "?" + "&".join(map("=".join, wanted.items())))
+    engine = store.engine("test", 1)
+    with closing(store.link("test")) as link, engine.connect() as pooled:
+        for connection in (link.connection(), pooled.connection.driver_connection):
+            assert wanted.items() <= conninfo_to_dict(connection.info.dsn).items()
+    engine.dispose()
+
+
+async def test_every_connection_passes_a_closed_and_a_silent_host(empty_store_url):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        ports = process.free_port(), silent.getsockname()[1]
+        store = open_store(behind(empty_store_url, *ports, options="?connect_timeout=2"))
+        answered(store.migrate)
+        engine, link = store.async_engine("test", 1), store.async_link("test")
+
+        async def both():
+            with suppress(Unreachable, sa.exc.OperationalError):
+                async with engine.connect() as connection:
+                    return await connection.scalar(sa.text("select 1")) + await link.run(ask("select 1"))
+
+        assert await until_async(both) == 2
+        await link.close()
+        await engine.dispose()
+
+
+def test_if_no_host_answers_the_error_names_each(store_url):
+    ports, parts = (process.free_port(), process.free_port()), urlsplit(store_url)
+    store = open_store(f"postgresql://user:hunter2@127.0.0.1:{ports[0]},127.0.0.1:{ports[1]}{parts.path}")
+    with pytest.raises(Unreachable, match=rf"{ports[0]} \(Connection refused\), .*{ports[1]} \(") as failed:
+        store.link("test").run(ask("select 1"))
+    assert "hunter2" not in str(failed.value)
+
+
+def test_a_server_that_becomes_read_only_is_left_without_an_error(pair):
+    old, new, store = pair
+    with closing(store.link("test")) as link:
+        answered(lambda: link.run(ask(WRITE)))
+        set_for_all(old, "default_transaction_read_only", "on")
+        until(lambda: link.run(ask(WRITE)) == port(new))
+
+
+@pytest.mark.parametrize("fault", [Postgres.freeze, lose_standby], ids=["silent", "deposed"])
+def test_a_handlers_transaction_and_the_idle_connections_leave_a_former_primary(pair, fault):
+    old, new, store = pair
+    engine = store.engine("test", 2)
+    with closing(store.link("test")) as idle:
+        assert idle.run(ask(PORT)) == port(old)
+        with engine.connect() as connection, engine.connect():
+            fault(old)
+            with pytest.raises(Unreachable, match="another host"), store.outages(), connection.begin():
+                connection.exec_driver_sql(WRITE)
+        assert answered(lambda: idle.run(ask(PORT))) == port(new)
+    with answered(engine.connect) as connection:
+        assert connection.scalar(sa.text(PORT)) == port(new)
+    engine.dispose()
+
+
+async def test_the_listener_follows_the_other_connections(pair):
+    old, new, store = pair
+    listener, link = asyncio.create_task(store.listen(lambda: None, lambda _: None)), store.async_link("test")
+    await until_async(lambda: store.listening)
+    lose_standby(old)
+    with pytest.raises(Unreachable, match="another host") as failed:
+        await link.run(ask(WRITE))
+    assert failed.value.unknown
+    await until_async(lambda: rows(new.url, "select 1 from pg_stat_activity where application_name = 'rota listen'"))
+    listener.cancel()
+    await asyncio.wait([listener])
+    await link.close()
+
+
+def test_a_slow_statement_stays_on_the_newest_primary(pair):
+    old, new, _ = pair
+    with closing(open_store(behind(old.url, port(new))).link("test")) as link:
+        assert link.run(ask(f"{PORT} from pg_sleep(2)")) == port(new)
+
+
+def test_a_commit_that_someone_cancels_still_waits_for_the_standby(pair):
+    old, _, _ = pair
+    lose_standby(old)
+    with closing(open_store(old.url).link("test")) as link, ThreadPoolExecutor(1) as pool:
+        written = pool.submit(link.run, ask(WRITE))
+        ((pid,),) = until(lambda: rows(old.url, WAITS))
+        rows(old.url, f"select pg_cancel_backend({pid})")
+        until(lambda: written.done() or rows(old.url, f"{WAITS} and query like '%emit_message%'"))
+        assert not written.done()
+        set_for_all(old, "synchronous_standby_names", "")
+        assert written.result(BOUND) == port(old)
+
+
+async def test_a_cancelled_task_does_not_cancel_its_commit(pair):
+    """Others would see the rows, and a repeated submit would be acknowledged, although no standby has them."""
+    old, _, _ = pair
+    before = rows(old.url, "select count(*) from mark")
+    lose_standby(old)
+    writing = asyncio.create_task(open_store(old.url).async_link("test").run(ask(WRITE)))
+    await until_async(lambda: rows(old.url, WAITS))
+    writing.cancel()
+    await asyncio.wait([writing])
+    assert writing.cancelled()
+    assert rows(old.url, "select count(*) from mark") == before
