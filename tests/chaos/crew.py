@@ -50,6 +50,8 @@ class Crew(Members):
         super().__init__(store, broker, log, **SETTINGS)
         self.env |= {"ROTA_APP": "versions:app", "PYTHONPATH": f"{self.env['PYTHONPATH']}:{Path(__file__).parent}"}
         self.bad_exits: list[tuple[str, int, int]] = []
+        self.restarts = 0
+        """The number of members that have exited by themselves."""
         self._database = database
         self._reserved: set[int] = set()
         self._free = threading.Condition()
@@ -175,6 +177,7 @@ class Crew(Members):
         for member in ended:
             if member.process.returncode not in self._may_end_with(member):
                 self.bad_exits.append((member.kind, member.pid, member.process.returncode))
+            self.restarts += 1
             self.start(member.kind, member.env)
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import clocks
 import pika
 from pika.exceptions import AMQPError
-from plan import LEASE, QUEUES
+from plan import LEASE, QUEUES, Batch, Job
 from rota.sched.broker.work import decode
 from servers.small_disk import SmallDiskPostgres
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from pika.adapters.blocking_connection import BlockingChannel
-    from plan import Batch, Fault
+    from plan import Fault
     from world import World
 
 AIM = 5.0
@@ -168,6 +168,17 @@ class Faults:
         ended = "" if self.world.postgres.running else ", and Postgres shut down"
         self.world.postgres.free()
         hit.what = f"filled the disk of Postgres for {FULL * max(0.2, fault.amount):.1f} s{ended}"
+
+    def _failover(self, _: Fault, hit: Hit) -> None:
+        assert self.world.failovers is not None
+        done = self.world.failovers.run(
+            lambda: self._aim(hit, RUNNING, enough=3),
+            lambda key: self._bait(Batch(0.0, "api", (Job(key, "effect", QUEUES[0], {"key": key}),))),
+            lambda: {member.pid for member in self.world.crew.alive},
+        )
+        hit.what = (
+            f"failover by {done.way}: promoted after {done.promoted:.1f} s, recovered after {done.recovered:.1f} s"
+        )
 
     def _broker(self, fault: Fault, hit: Hit) -> None:
         self._aim(hit, RUNNING)

@@ -62,13 +62,16 @@ KINDS = {
     "disk_full": Kind("servers", 2, {"careful_effect": 6, "effect": 6, **WRITERS}),
     "broker": Kind("servers", 2, {"careful_effect": 6}, earliest=QUEUES_OLD),
     "cluster": Kind("servers", 6, {"careful_effect": 6}, earliest=QUEUES_OLD),
+    "failover": Kind("servers", 4, {"slow_effect": 6, "effect": 6, "written_effect": 3, "awritten_effect": 3}),
     "cut": Kind("wire", 16, {"careful_effect": 4, **WRITERS}),
     "duplicate": Kind("wire", 8, {"effect": 30}),
     "delay": Kind("wire", 6, {"effect": 20}),
 }
 
-USUAL = tuple(kind for kind in KINDS if kind != "cluster")
-"""The default kinds. `cluster` is optional, because it installs RabbitMQ 4 and runs three nodes."""
+USUAL = tuple(kind for kind in KINDS if kind not in {"cluster", "failover"})
+"""The default kinds. `cluster` and `failover` are optional, because they install RabbitMQ 4 and Patroni, and run three nodes."""
+OF_ONE_SERVER = ("postgres", "disk_full", "cut")
+"""The kinds that need a single Postgres, and so do not go with `failover`."""
 
 
 @dataclass(frozen=True)
@@ -130,7 +133,12 @@ class Plan:
 def draw(seed: int, seconds: float, jobs: int, kinds: tuple[str, ...]) -> Plan:
     """Draw a plan for `seconds` with `jobs` one-off jobs, not counting the bait."""
     faults = [fault for kind in kinds for fault in _faults(seed, seconds, kind)]
-    return Plan(seed, seconds, _batches(seed, seconds, jobs), tuple(sorted(faults, key=lambda fault: fault.at)))
+    return Plan(
+        seed,
+        seconds,
+        _batches(seed, seconds, jobs, failover="failover" in kinds),
+        tuple(sorted(faults, key=lambda fault: fault.at)),
+    )
 
 
 def _faults(seed: int, seconds: float, kind: str) -> list[Fault]:
@@ -174,6 +182,11 @@ HANDLERS = {
     "isolated_effect": 2,
 }
 """Relative frequency of each handler."""
+IN_FAILOVERS = {
+    **{name: share for name, share in HANDLERS.items() if name not in {"plain", "careful_effect", "portioned_effect"}},
+    "slow_effect": 8,
+}
+"""The same for failovers. No handler kills its worker, so each restart counts, and none has a connection of its own to wait on."""
 CANCELLED = 0.06
 """Share of the jobs that are cancelled."""
 EXPIRING = 0.04
@@ -182,17 +195,18 @@ POISON = 60
 """One job in this many seconds kills its worker."""
 
 
-def _batches(seed: int, seconds: float, jobs: int) -> tuple[Batch, ...]:
+def _batches(seed: int, seconds: float, jobs: int, *, failover: bool) -> tuple[Batch, ...]:
+    shares = IN_FAILOVERS if failover else HANDLERS
     rng = random.Random(f"{seed} jobs")
     batches: list[Batch] = []
     made = 0
     while made < jobs:
         count = min(jobs - made, rng.choice((1, 1, 5, 20, 50)))
-        handlers = rng.choices(list(HANDLERS), list(HANDLERS.values()), k=count)
+        handlers = rng.choices(list(shares), list(shares.values()), k=count)
         chosen = tuple(_fate(rng, _job(rng, f"job-{made + n}", handler)) for n, handler in enumerate(handlers))
         made += count
         batches.append(Batch(round(rng.uniform(0, seconds), 3), rng.choice(("api", "api", "amqp")), chosen))
-    for n in range(max(1, round(seconds / POISON))):
+    for n in range(0 if failover else max(1, round(seconds / POISON))):
         job = Job(f"poison-{n}", "poison", rng.choice(QUEUES), {"key": f"poison-{n}"})
         batches.append(Batch(round(rng.uniform(0, 0.7 * seconds), 3), "api", (job,)))
     return tuple(sorted(batches, key=lambda batch: batch.at))
@@ -217,8 +231,8 @@ def _job(rng: random.Random, key: str, handler: str, hold: tuple[float, float] =
     args: dict[str, Any] = {"key": key}
     if handler == "flaky_effect":
         args["times"] = rng.choice((1, 2))
-    elif handler == "careful_effect":
-        args["hold"] = round(rng.uniform(*hold), 2)
+    elif handler in {"careful_effect", "slow_effect"}:
+        args |= {"hold": round(rng.uniform(*hold), 2)} | ({"pause": 1e6} if handler == "slow_effect" else {})
     elif handler == "snoozing_effect":
         args["seconds"] = round(rng.uniform(0.5, 6), 2)
     elif handler == "isolated_effect":

@@ -1,6 +1,6 @@
 """A TCP proxy that can cut its connections after a number of bytes, also in the middle of a message.
 
-The proxy runs an event loop in a thread of its own. Other threads may call `cut`.
+The proxy runs an event loop in a thread of its own. Other threads may call `cut` and `held`.
 """
 
 from __future__ import annotations
@@ -10,10 +10,11 @@ import socket
 import struct
 import threading
 from collections import deque
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from types import TracebackType
     from typing import Self
 
@@ -31,9 +32,10 @@ class Link:
         self.server = server
         self.left: int | None = None
 
-    async def pump(self, source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+    async def pump(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, flowing: asyncio.Event) -> None:
         """Forward one direction until it ends or the link is cut."""
         while data := await source.read(CHUNK):
+            await flowing.wait()
             if self.left is not None:
                 data = data[: self.left]
                 self.left -= len(data)
@@ -61,6 +63,8 @@ class Proxy:
         self._targets = deque(targets)
         self._links: list[Link] = []
         self._loop = asyncio.new_event_loop()
+        self._flowing = asyncio.Event()
+        self._flowing.set()
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._loop.run_until_complete, args=(self._serve(),), daemon=True)
 
@@ -106,6 +110,15 @@ class Proxy:
         done.wait(seconds + BIND_SECONDS)
         return counts[0] if counts else 0
 
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        """Hold back all bytes and all ends of connections, as a network that drops packets does. They arrive afterwards."""
+        self._loop.call_soon_threadsafe(self._flowing.clear)
+        try:
+            yield
+        finally:
+            self._loop.call_soon_threadsafe(self._flowing.set)
+
     async def _serve(self) -> None:
         server = await asyncio.start_server(self._carry, "127.0.0.1", 0)
         self.port = server.sockets[0].getsockname()[1]
@@ -117,6 +130,7 @@ class Proxy:
         await asyncio.sleep(0.1)  # let the pumps end
 
     async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await self._flowing.wait()
         streams = await self._connect()
         if streams is None:
             writer.close()
@@ -125,8 +139,9 @@ class Proxy:
         link = Link(writer, back)
         self._links.append(link)
         try:
-            pumps = [asyncio.ensure_future(link.pump(*way)) for way in ((reader, back), (there, writer))]
+            pumps = [asyncio.ensure_future(link.pump(*way, self._flowing)) for way in ((reader, back), (there, writer))]
             await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
+            await self._flowing.wait()
             for pump in pumps:
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)

@@ -19,6 +19,8 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     stale_writes_rejected   rejected writes of attempts that had lost their run
     recovery_p50_s, _max_s  seconds from a fault to the first effect of a run that it hit, including the handler's time
     bad_exits               unexpected exits of members
+    restarts                members that exited by themselves. With FAULTS=failover alone, any restart fails the run
+    failovers               for each way to lose the primary (failover.py), the seconds until promotion and until recovery
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line ab
 from app import service  # noqa: E402
 from faults import Faults  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
-from plan import JOBS_PER_SECOND, KINDS, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
+from plan import JOBS_PER_SECOND, KINDS, OF_ONE_SERVER, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
 from releases import Releases  # noqa: E402
 from rota import Client, Unreachable  # noqa: E402
@@ -301,6 +303,8 @@ class Run:
             else None,
             "recovery_max_s": round(recovered[-1][0], 2) if recovered else None,
             "bad_exits": len(self.world.crew.bad_exits),
+            "restarts": self.world.crew.restarts,
+            **({"failovers": self.world.failovers.figures()} if self.world.failovers else {}),
         }
 
     def _recoveries(self) -> list[tuple[float, str, str]]:
@@ -347,7 +351,8 @@ def main() -> int:
             run = Run(world, plan, progress)
             figures = run.go()
             over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
-            bad = bool(figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
+            restarted = kinds == ("failover",) and figures["restarts"]
+            bad = bool(restarted or figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
             world.keep_logs = bad or options.keep_logs
             if bad:
                 run.explain()
@@ -357,7 +362,13 @@ def main() -> int:
     except signals.Interrupted as interrupted:
         return interrupted.status
     hits = [f"{kind}: {hit['in_flight']} of {hit['n']} in flight" for kind, hit in figures["faults"].items()]
-    progress.summary({**figures, "faults": "\n".join(hits)}, [*run.acks.errors, *map(str, world.crew.bad_exits)])
+    texts = {"faults": "\n".join(hits)}
+    if "failovers" in figures:
+        texts["failovers"] = "\n".join(
+            f"{way}: {each['n']}, recovered after {each['recovered_p50_s']} s"
+            for way, each in figures["failovers"].items()
+        )
+    progress.summary(figures | texts, [*run.acks.errors, *map(str, world.crew.bad_exits)])
     if world.keep_logs:
         progress.console.print(f"logs: {world.kept_logs}")
     print(json.dumps(figures))
@@ -377,6 +388,8 @@ def _options() -> argparse.Namespace:
     options.faults = options.faults.split(",")
     if unknown := set(options.faults) - set(KINDS):
         parser.error(f"unknown faults {', '.join(sorted(unknown))}: choose from {', '.join(KINDS)}")
+    if "failover" in options.faults and (clash := set(options.faults) & set(OF_ONE_SERVER)):
+        parser.error(f"the faults {', '.join(sorted(clash))} need a single Postgres: run them without failover")
     if options.jobs is None:
         options.jobs = round(JOBS_PER_SECOND * options.seconds)
     if options.seed is None:

@@ -9,6 +9,7 @@ import fcntl
 import json
 import logging
 import secrets
+import shutil
 import threading
 import time
 from contextlib import ExitStack, contextmanager
@@ -20,11 +21,13 @@ import clocks
 import psycopg
 from app import prepare
 from crew import Crew, kill_leftovers
+from failover import Failovers
 from plan import ACK_TIMEOUT
 from proxy import Proxy
 from servers import Missing, NotReady, Postgres, RabbitMQ, signals
 from servers.cluster import Cluster
 from servers.instance import remove
+from servers.patroni import Patroni
 from servers.process import wait_until
 from servers.small_disk import SmallDiskPostgres
 
@@ -83,7 +86,9 @@ class World:
         self.postgres = (SmallDiskPostgres if "disk_full" in kinds else Postgres)(folder / "postgres")
         self.rabbitmq: RabbitMQ | Cluster
         self.nodes: list[RabbitMQ]
-        if "cluster" in kinds:
+        self.failovers: Failovers | None = None
+        self._folder = folder
+        if {"cluster", "failover"} & {*kinds}:
             self.rabbitmq = cluster = _cluster(folder)
             self.nodes = [*cluster.nodes]
         else:
@@ -97,24 +102,49 @@ class World:
 
     def start(self, stack: ExitStack) -> None:
         """Start servers, proxies and members, and create the schema. `stack` ends all of them."""
-        for server, start in ((self.postgres, self._start_postgres), (self.rabbitmq, self.rabbitmq.start)):
-            self.progress.log(f"starting {server.name}")
-            stack.callback(server.destroy)
-            start()
+        own_url = self._start_patroni(stack) if "failover" in self.kinds else self._start_single(stack)
+        self.progress.log(f"starting {self.rabbitmq.name}")
+        stack.callback(self.rabbitmq.destroy)
+        self.rabbitmq.start()
         self.broker_up.set()
-        self.database = Database(self.postgres.url)
-        self.store_proxy = stack.enter_context(Proxy(self.postgres.port("postgres")))
+        self.database = Database(own_url)
         self.broker_proxy = stack.enter_context(Proxy(*(node.port("amqp") for node in self.nodes)))
-        self.store_url = _through(self.postgres.url, self.store_proxy.port)
         self.broker_url = _through(self.rabbitmq.url, self.broker_proxy.port)
-        self.crew = Crew(self.store_url, self.broker_url, self.logs, self.database)
+        all_nodes = ";".join(node.url for node in self.nodes)
+        self.crew = Crew(self.store_url, all_nodes if self.failovers else self.broker_url, self.logs, self.database)
         stack.callback(self.crew.end)
         self.crew.rota("migrate")
         self.crew.rota("access", "allow", "*", "change,redrive")
-        prepare(self.postgres.url)
+        prepare(own_url)
         self.progress.log("starting the members")
         if not self.crew.start_all(self._clocks()) or not self.reaches(self._working, START):
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")
+
+    def _start_patroni(self, stack: ExitStack) -> str:
+        """Start the cluster, set the members' URL, and return the URL without proxies."""
+        self.failovers = Failovers(self._folder / "patroni", stack.enter_context(ExitStack()))
+        cluster = self.failovers.cluster
+        self.progress.log(f"starting {cluster.name}")
+        stack.callback(cluster.destroy)
+        stack.callback(self._copy_logs, cluster)
+        cluster.start()
+        self.store_url = self.failovers.open_for_members()
+        return cluster.url
+
+    def _copy_logs(self, cluster: Patroni) -> None:
+        self.logs.mkdir(exist_ok=True)
+        for node in cluster.nodes:
+            if node.log.exists():
+                shutil.copy(node.log, self.logs / f"patroni-{node.label}.log")
+
+    def _start_single(self, stack: ExitStack) -> str:
+        """The same for a single server."""
+        self.progress.log(f"starting {self.postgres.name}")
+        stack.callback(self.postgres.destroy)
+        self._start_postgres()
+        self.store_proxy = stack.enter_context(Proxy(self.postgres.port("postgres")))
+        self.store_url = _through(self.postgres.url, self.store_proxy.port)
+        return self.postgres.url
 
     def _start_postgres(self) -> None:
         try:
@@ -201,6 +231,7 @@ def _sweep() -> None:
             kill_leftovers(folder / "log")
             for server in (SmallDiskPostgres(folder / "postgres"), RabbitMQ(folder / "rabbitmq"), _cluster(folder)):
                 server.destroy()
+            Patroni(folder / "patroni").destroy()
             remove(folder)
 
 
