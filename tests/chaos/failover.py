@@ -32,7 +32,11 @@ RECOVER = 120.0
 """Seconds until the standby must be promoted, and again until Rota must have recovered."""
 COMMIT = "select pg_logical_emit_message(true, 'chaos', '') where not pg_is_in_recovery()"
 BEATING = "select pid from rota.member where state = 'live' and beat_at > to_timestamp(%s)"
-EFFECT = "select from demo_effect where key = %s"
+WORKING = """
+select exists(select from demo_effect where fence > %(number)s) and (
+  exists(select from rota.job where args ->> 'key' = %(key)s) or exists(select from demo_effect where key = %(key)s)
+)
+"""
 
 
 @dataclass(frozen=True)
@@ -43,7 +47,7 @@ class Failover:
     promoted: float
     """The new primary has confirmed a commit."""
     recovered: float
-    """A job that was submitted after the fault has had its effect, and every member has sent a heartbeat to the new primary."""
+    """The new primary has a new job of a running client, the effect of an attempt that began there, and a heartbeat of each member."""
 
 
 class Failovers:
@@ -78,11 +82,14 @@ class Failovers:
         with getattr(self, f"_{way}")(primary, standby), ExitStack() as stack:
             new = stack.enter_context(self._promoted(primary))
             promoted = time.time()
+            ((number,),) = new.execute("select last_value from rota.number")
             submit(key)
 
             def recovered() -> bool:
                 beating = {pid for (pid,) in new.execute(BEATING, [promoted])}
-                return pids() <= beating and bool(new.execute(EFFECT, [key]).rowcount)
+                return pids() <= beating and new.execute(WORKING, {"number": number, "key": key}).fetchall() == [
+                    (True,)
+                ]
 
             if not wait_until(recovered, RECOVER, 0.1):
                 raise NotReady(f"Rota did not recover within {RECOVER:.0f} s of the promotion after {way}")
@@ -126,7 +133,9 @@ class Failovers:
         primary.freeze()
         with _held(self._to_peers[primary]):
             yield
-        primary.thaw()
+            # This is a watchdog's job. If Patroni 3.0.2 woke up, it would take the key of the new primary and discard its commits.
+            primary.crash()
+        primary.start()
 
     def figures(self) -> dict[str, dict[str, float]]:
         """For each way: the number of failovers, and the median and longest times."""

@@ -138,7 +138,7 @@ class Node(Instance):
         return not self._home.exists()
 
     def _signal(self, number: signal.Signals) -> None:
-        """Only Patroni freezes and thaws. Its PostgreSQL goes on, and nobody demotes it."""
+        """Only Patroni freezes. Its PostgreSQL goes on, and nobody demotes it."""
         if (pid := self.pid) is not None:
             os.kill(pid, number)
 
@@ -200,7 +200,8 @@ class Node(Instance):
                 },
                 "basebackup": [{"checkpoint": "fast"}, "no-sync"],
                 "pg_hba": [f"host {what} all 127.0.0.1/32 scram-sha-256" for what in ("all", "replication")],
-                "parameters": {"unix_socket_directories": "", "timezone": "UTC"},
+                # Only processes die here, so the page cache survives. Without fsync, a killed node is back much sooner.
+                "parameters": {"unix_socket_directories": "", "timezone": "UTC", "fsync": "off"},
             },
         }
 
