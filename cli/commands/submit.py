@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
-from rota.cli import common
+from rota.cli import common, text_files
+from rota.cli.commands.definition import DEFINITION, advise_queue, defined, given, when_of
 from rota.cli.common import add_group, command
 from rota.cli.options import REASON, STORE, count, flag, json_object, text
 from rota.cli.render import output
 from rota.sched.base.durations import seconds
-from rota.sched.base.errors import NotFound, ResultLost, RunFailed, TimedOut, UsageError
-from rota.sched.timing.policies import misfires
+from rota.sched.base.errors import ResultLost, RunFailed, TimedOut, UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -23,57 +23,27 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client
     from rota.sched.model.edits import Edited
     from rota.sched.model.job import JobRef
-    from rota.sched.model.names import HandlerRow
-    from rota.sched.timing.schedule import When
 
-WHOLE = ("max_runs", "catchup_limit", "attempts")
-"""The options that take a whole number or `none`."""
-KINDS = ("at", "after", "cron", "every")
-
-DEFINITION = {
-    "at": text("Run once, at this time: RFC 3339 with an offset, or without one and with --tz.", "T"),
-    "after": text("Run once, after this delay: 90s, 5m, 26h.", "D", "--in"),
-    "cron": text("Run on this cron expression.", "EXPR"),
-    "tz": text("IANA time zone of --cron (default: UTC) or of --at.", "ZONE"),
-    "every": text("Run at this interval: 30s, 5m, 26h.", "D"),
-    "misfire": text(f"Missed ticks that run after an outage: {misfires()}.", "POLICY"),
-    "overlap": text("Action if another run of the job is alive: allow, skip, wait or cancel_other.", "POLICY"),
-    "max_runs": text("End the schedule after N runs.", "N"),
-    "jitter": text("Delay each tick by up to this time, to spread the load.", "D"),
-    "catchup_window": text("Skip missed ticks that are older than this.", "D"),
-    "catchup_limit": text("The most missed ticks to run, up to 1000.", "N"),
-    "grace": text("Delay after which a tick counts as missed.", "D"),
-    "dst_gap": text("Action if a clock change skips the local time: run_after, shift or skip.", "POLICY"),
-    "dst_overlap": text("Action if the local time occurs twice: first, last, both or skip.", "POLICY"),
-    "start": text("Do not run before this time (RFC 3339).", "T"),
-    "end": text("Do not run after this time (RFC 3339).", "T"),
-    "exclude": Annotated[list[str] | None, typer.Option(metavar="DATE", help="Do not run on this date. Repeatable.")],
-    "attempts": text("The most attempts. Default: the handler's.", "N"),
-    "retry_for": text("Time after the due time within which attempts may start.", "D"),
-    "timeout": text("Time limit of each attempt. Default: the handler's.", "D"),
-    "expires": text("Time after the due time within which each attempt has to start.", "D"),
-    "expect": text("Report the schedule as overdue after this time without a successful run.", "D"),
+FILE = {
+    "file": text("Submit a job for each row of this CSV or JSON Lines file. - is stdin.", "FILE"),
+    **text_files.ENCODING,
+    "separator": text("The character between the cells of --file. Default: the header's.", "CHAR"),
+    "decimal": text("The decimal mark in --file, for numbers such as 1,234: point or comma.", "MARK"),
+    "dates": text("The order of dates such as 01/02/2026 in --file: dmy or mdy.", "ORDER"),
+    "ignore": Annotated[
+        list[str] | None,
+        typer.Option(metavar="COLUMN", help="Skip this column of --file: a name or number. Repeatable."),
+    ],
+    "dry_run": flag("--dry-run", "Check all rows of --file, and store nothing."),
 }
-"""The options that define when a job runs and how its runs are handled, by parameter name."""
+"""The options for a file of jobs."""
 
 
-def given(options: dict[str, Any]) -> dict[str, Any]:
-    """Returns the options that the user gave. `none` becomes None, which restores the default. `retry` combines its numbers."""
-    values = {name: _value(name, value) for name, value in options.items() if value}
-    retry = {name: values.pop(name) for name in ("attempts", "retry_for") if name in values}
-    if sum(name in values for name in KINDS) > 1:
-        raise UsageError("--at, --in, --cron and --every exclude each other: give one")
-    return {**values, **({"retry": retry} if retry else {})}
-
-
-def _value(name: str, value: Any) -> Any:
-    if value in ("none", ["none"]):
-        return None
+def _meta(value: str | None) -> dict[str, Any] | None:
     try:
-        return int(value) if name in WHOLE else value
-    except ValueError:
-        option = f"--{name.replace('_', '-')}"
-        raise UsageError(f"{option} is {value!r}: give a whole number, or none") from None
+        return json_object(value)
+    except UsageError as error:
+        raise UsageError(str(error).replace("--args", "--meta", 1).replace("the arguments", "the values")) from None
 
 
 @command(
@@ -83,25 +53,32 @@ def _value(name: str, value: Any) -> Any:
     "rota submit refresh --at 2026-12-01T09:00:00+01:00",
     "rota submit refresh --at 2026-12-01T09:00 --tz Europe/Paris",
     "rota submit refresh --cron '0 2 * * *' --tz Europe/Paris --name nightly-refresh",
+    "rota submit send_invoice --file invoices.csv",
     options={
         **DEFINITION,
         "args": text("The arguments, as a JSON object.", "JSON", callback=json_object),
+        "meta": text("Context for `ctx.meta`, as a JSON object.", "JSON", callback=_meta),
         "name": text("A unique name for a schedule.", "NAME"),
-        "key": text("An idempotency key, which prevents duplicates for 7 days.", "KEY"),
+        "key": text(
+            "An idempotency key, which prevents duplicates for 7 days. With --file, a name for the batch.", "KEY"
+        ),
         "on_conflict": text(
             "If another job has this key: refuse (the default), keep that job, or replace it.", "ACTION"
         ),
         "queue": text("The queue. Default: the handler's.", "QUEUE"),
         "tenant": text("The tenant that the job belongs to.", "TENANT"),
         "wait": text("Wait up to this time for the run to end, and print its result instead of the job's id.", "D"),
+        **FILE,
         **STORE,
     },
 )
 def submit(
     handler: Annotated[
-        str, typer.Argument(metavar="HANDLER", help="The handler. Write APP.HANDLER if several apps have it.")
-    ],
+        str | None, typer.Argument(metavar="[HANDLER]", help="The handler. Write APP.HANDLER if several apps have it.")
+    ] = None,
+    *,
     args: dict[str, Any] | None,
+    meta: dict[str, Any] | None,
     queue: str | None,
     store: str | None,
     name: str | None,
@@ -116,20 +93,31 @@ def submit(
     The job runs now unless you give a time or schedule. At least one worker must have announced the handler.
 
     With --wait, the command prints the result as JSON. It exits with code 1 if the run does not succeed in time.
+
+    With --file, the command checks all rows, and then stores a job for each. The columns are the handler's arguments, or options
+    such as handler, key and at. Within 7 days, you can submit the file again: Rota skips the rows that it has stored.
     """
     from rota.sched.handlers.signature import check_args  # noqa: PLC0415
     from rota.sched.model.job import Call  # noqa: PLC0415
     from rota.sched.model.names import find_handler  # noqa: PLC0415
-    from rota.sched.model.policy import OWN  # noqa: PLC0415
     from rota.sched.timing.advice import advice  # noqa: PLC0415
     from rota.sched.timing.schedule import Schedule  # noqa: PLC0415
 
-    if kind := next((name for name in KINDS if definition[name] == "none"), None):
-        option = "--in" if kind == "after" else f"--{kind}"
-        raise UsageError(f"{option} is 'none': give a value, or leave it out to run the job now")
-    values = {name: value for name, value in given(definition).items() if value is not None}
-    policy: Any = {name: values.pop(name) for name in OWN if name in values}
-    when = _when(values)
+    reading = {option: definition.pop(option) for option in FILE}
+    if reading["file"] is not None:
+        from rota.cli.commands.submit_file import submit_file  # noqa: PLC0415
+
+        if single := (wait and "--wait") or (name and "--name") or (on_conflict and "--on-conflict"):
+            raise UsageError(f"{single} is for a single job: leave it out with --file")
+        shared = {"handler": handler, "args": args, "meta": meta, "queue": queue, "tenant": tenant, **definition}
+        with common.client(store) as client:
+            submit_file(client, shared, key, **reading)
+        return
+    if stray := next((option for option, value in reading.items() if value), None):
+        raise UsageError(f"--{stray.replace('_', '-')} belongs to a file of jobs: give --file")
+    if handler is None:
+        raise UsageError("give the HANDLER of the job, or a file of jobs with --file")
+    when, policy = defined(definition)
     for sentence in advice(when) if isinstance(when, Schedule) else ():
         output.complain(sentence)
     if wait is not None:
@@ -140,9 +128,9 @@ def submit(
         known = client.run(client.store.handlers())
         row = find_handler(handler, known)
         check_args(row.schema, args or {}, handler)
-        _advise_queue(queue, known)
+        advise_queue(queue, known)
         call = Call(row.name, args or {}, queue or row.queue)
-        identity: Any = {"key": key, "on_conflict": on_conflict, "name": name}
+        identity: Any = {"key": key, "on_conflict": on_conflict, "name": name, "meta": meta}
         ref = client.submit(call, when, queue=queue, tenant=tenant, **identity, **policy)
         if wait is not None and not ref.cancelled:
             _print_result(client, ref, wait)
@@ -166,25 +154,6 @@ def _print_result(client: Client, ref: JobRef, timeout: str) -> None:
 
 def _described(ref: JobRef) -> dict[str, Any]:
     return {"job_id": ref.id, "duplicate": ref.duplicate, "cancelled": ref.cancelled}
-
-
-def _when(values: dict[str, Any]) -> When:
-    from rota.sched.timing.schedule import when_from_json  # noqa: PLC0415
-
-    if values and not values.keys() & set(KINDS):
-        raise UsageError(f"--{next(iter(values)).replace('_', '-')} belongs to schedules: give --cron or --every")
-    return when_from_json(values)
-
-
-def _advise_queue(queue: str | None, known: dict[str, HandlerRow]) -> None:
-    """Warns on stderr if no worker has ever served a queue. The name may be wrong, or the worker may start later."""
-    from rota.sched.model.names import check_queue  # noqa: PLC0415
-
-    try:
-        if queue is not None:
-            check_queue(queue, known)
-    except NotFound as error:
-        output.complain(str(error))
 
 
 @command(
@@ -229,12 +198,12 @@ def update(
     once: dict[str, Any] = {}
     if values.keys() & {"at", "after"}:
         once = {name: values.pop(name) for name in ("at", "after", "tz") if name in values}
-    when = _when(once) if once else None
+    when = when_of(once) if once else None
     if queue is not None:
         values["queue"] = queue
     with common.client(store) as client:
         if queue is not None:
-            _advise_queue(queue, client.run(client.store.handlers()))
+            advise_queue(queue, client.run(client.store.handlers()))
         done = client.update(target, when, args=args, version=version, run_now=run_now, reason=reason, **values)
     output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
 

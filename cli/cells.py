@@ -1,0 +1,208 @@
+"""Gives the text of a CSV cell the type that a handler's schema wants.
+
+A spreadsheet saves numbers and dates as its user's country writes them. Rota reads a cell that has only one meaning. For the
+others, such as `1,234` and `01/02/2026`, it asks for an option. Text that fits no type stays text, and the check of the
+arguments then says what the handler wants.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import UsageError
+from rota.sched.base.json_schema import fault
+from rota.sched.timing.schedule import when_from_json
+from rota.sched.timing.zones import zone
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+MARKS = {"point": ".", "comma": ","}
+ORDERS = ("dmy", "mdy")
+_TRUTHS = {
+    **dict.fromkeys(("true", "t", "yes", "y", "1", "wahr", "vrai", "verdadero", "vero", "waar"), True),
+    **dict.fromkeys(("false", "f", "no", "n", "0", "falsch", "faux", "falso", "onwaar"), False),
+}
+_LITERAL = re.compile(r'="([^"]*)"')
+"""Exports write text like this, so that a spreadsheet keeps its zeros."""
+_ERROR = re.compile(r"#(N/A|NV|(REF|VALUE|DIV/0|NUM|NULL|SPILL|WERT|BEZUG)!|NAME\?|#{4,})")
+_SHORTENED = re.compile(r"-?\d([.,]\d+)?E\+\d\d")
+_LOST = "is a long number that a spreadsheet has shortened: format the column as text and enter the digits again"
+_NUMBERS = {
+    mark: re.compile(
+        rf"([+-]?)(\d*|[1-9]\d{{0,2}}(?:[{group}\s'\u2019]\d{{3}})+)(?:[{mark}](\d+))?([eE][+-]?\d{{1,3}})?(?<=\d)"
+    )
+    for mark, group in (".,", ",.")
+}
+_DATE = re.compile(r"(\d{1,4})([./-])(\d{1,2})\2(\d{1,4})(?:(?:T|,?\s+)(.+))?")
+_CLOCK = re.compile(r"(\d{1,2})(:\d\d)(:\d\d(?:\.\d+)?)?\s*(?:([AP])M)?(.*)", re.IGNORECASE)
+
+
+class Cells:
+    """Reads the cells of one file. `decimal` and `dates` are the options of the command."""
+
+    def __init__(self, decimal: str | None, dates: str | None) -> None:
+        self._mark = None if decimal is None else MARKS.get(decimal.lower(), decimal)
+        self._order = dates and dates.lower()
+        if self._mark not in {None, *MARKS.values()}:
+            raise UsageError(f"--decimal is {decimal!r}: give point or comma")
+        if self._order not in {None, *ORDERS}:
+            raise UsageError(f"--dates is {dates!r}: give dmy if the day comes first, or mdy if the month does")
+        self._first: tuple[str, str] | None = None
+        """The decimal mark of the first number that showed it, and that number."""
+        self.separator: str | None = None
+        """The file's separator. Countries with a decimal comma use semicolons."""
+
+    def value(self, cell: str, schema: Mapping[str, Any], tz: str | None = None) -> Any:
+        """Returns a cell as JSON. `tz` is the zone of times without an offset. Raises UsageError if the cell is ambiguous."""
+        text, bare = str(cell), cell.strip()
+        if literal := _LITERAL.fullmatch(bare):
+            text = bare = literal[1]
+        elif _ERROR.fullmatch(bare):
+            raise UsageError(f'is the error of a formula: correct it, or write ="{bare}" if you mean this text')
+        branches = list(_branches(schema))
+        if not any(map(_takes_text, branches)):
+            return self._typed(bare, branches, tz)
+        if not literal and _SHORTENED.fullmatch(bare):
+            raise UsageError(f'{_LOST}, or write ="{bare}" if you mean this text')
+        if not literal and len(branches) > 1:  # for `int | str`, 7 is a number and 007 is text
+            with suppress(ValueError, RecursionError):
+                found = json.loads(text)
+                if not isinstance(found, str | None) and json.dumps(found) == text and not fault(schema, found):
+                    return found
+        return text
+
+    def _typed(self, text: str, branches: list[Mapping[str, Any]], tz: str | None) -> Any:
+        """The first reading that fits. Otherwise the first reading, which the check of the arguments refuses."""
+        readings, refusal = [], None
+        for branch in branches:
+            try:
+                readings.append(self._read(text, branch, tz))
+            except UsageError as error:
+                refusal = refusal or error
+            else:
+                if fault(branch, readings[-1]) is None:
+                    return readings[-1]
+        if refusal:
+            raise refusal
+        return readings[0]
+
+    def _read(self, text: str, schema: Mapping[str, Any], tz: str | None) -> Any:  # noqa: C901, PLR0911 - one for each type
+        if choices := schema.get("enum", [schema["const"]] if "const" in schema else None):
+            alike = [each for each in choices if str(each).casefold() == text.casefold()]
+            return alike[0] if len(alike) == 1 else text
+        match schema.get("format", schema.get("type")):
+            case "integer":
+                return self._whole(text)
+            case "number":
+                return self._float(text)
+            case "decimal":
+                return self._number(text) or text
+            case "boolean":
+                return _TRUTHS.get(text.lower(), text)
+            case "date":
+                return re.sub(r"T00:00(:00(\.0+)?)?$", "", self.moment(text))
+            case "date-time":
+                return _with_offset(self.moment(text), tz)
+            case "time":
+                return _clock(text)
+            case "array" | "object":
+                with suppress(ValueError, RecursionError):
+                    return json.loads(text)
+            case "null" if text.lower() == "null":
+                return None
+        return text
+
+    def _whole(self, text: str) -> int | str:
+        if text.isascii() and text.isdigit() and len(text) < 300:
+            return int(text)
+        number = self._number(text, whole=True)
+        if number is not None and "e" in number.lower():
+            raise UsageError(_LOST)
+        return text if number is None or number.partition(".")[2].strip("0") else int(Decimal(number))
+
+    def _float(self, text: str) -> float | int | str:
+        number = self._number(text)
+        if number is None:
+            return text
+        # A whole number stays one, so that the check of the arguments notices if a float would round it.
+        return int(Decimal(number)) if number.lstrip("+-").isdigit() else float(number)
+
+    def _number(self, text: str, *, whole: bool = False) -> str | None:
+        """Returns a number as Python writes it. None if the text is no number."""
+        readings = {}
+        for mark in self._mark or MARKS.values():
+            if found := _NUMBERS[mark].fullmatch(text.replace("\N{MINUS SIGN}", "-")):
+                sign, digits, fraction, power = found.groups("")
+                if digits or fraction:
+                    readings[mark] = sign + (re.sub(r"\D", "", digits) or "0") + (fraction and f".{fraction}") + power
+        if len(set(readings.values())) > 1:
+            if whole or "," in text or self.separator == ";":
+                raise UsageError(
+                    f"is {readings['.']} with --decimal point, and {readings[',']} with --decimal comma: give one of them"
+                )
+            del readings[","]
+        if len(readings) == 1 and not self._mark:
+            (mark,) = readings
+            self._first = self._first or (mark, text)
+            if self._first[0] != mark:
+                raise UsageError(f"has another decimal mark than {self._first[1]!r}: give --decimal point or comma")
+        return next(iter(readings.values()), None)
+
+    def moment(self, text: str) -> str:
+        """Returns a date, with or without a time, in ISO 8601. Other text stays as it is."""
+        found = _DATE.fullmatch(text)
+        if found is None:
+            return text
+        year, mark, month, day, clock = found.groups()
+        if len(year) < 4:
+            if len(day) < 4:
+                raise UsageError("has no year of four digits: format the column as YYYY-MM-DD")
+            first, second, year = int(year), int(month), day
+            if self._order is None and mark != "." and first != second and max(first, second) <= 12:
+                raise UsageError("can be two dates: give --dates dmy if the day comes first, or --dates mdy")
+            month_first = self._order == "mdy" if self._order else second > 12 and mark != "."
+            month, day = (first, second) if month_first else (second, first)
+        return f"{year}-{month:0>2}-{day:0>2}" + (f"T{_clock(clock)}" if clock else "")
+
+
+def _clock(text: str) -> str:
+    """Turns `9:05 PM` into `21:05:00`."""
+    found = _CLOCK.fullmatch(text)
+    if found is None or (found[4] and int(found[1]) > 12):
+        return text
+    hour, minute, second, half, rest = found.groups("")
+    hours = int(hour) % 12 + 12 * (half.upper() == "P") if half else int(hour)
+    return f"{hours:02}{minute}{second or ':00'}{rest}"
+
+
+def is_local(moment: str) -> bool:
+    """Whether a result of `Cells.moment` is a date or time without an offset."""
+    return re.fullmatch(r"\d{4}-\d\d-\d\d(T[\d:.]+)?", moment) is not None
+
+
+def _with_offset(moment: str, tz: str | None) -> str:
+    if not is_local(moment):
+        return moment
+    if tz is None:
+        raise UsageError("has no offset: add one, or give the time zone with --tz")
+    once: Any = when_from_json({"at": moment, "tz": tz})
+    return str(once.at.astimezone(zone(tz)).isoformat())
+
+
+def _branches(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    if "anyOf" in schema:
+        for each in schema["anyOf"]:
+            yield from _branches(each)
+    elif isinstance(schema.get("type"), list):
+        yield from ({**schema, "type": kind} for kind in schema["type"])
+    else:
+        yield schema
+
+
+def _takes_text(schema: Mapping[str, Any]) -> bool:
+    return schema.get("type", "string") == "string" and not schema.keys() & {"format", "enum", "const"}

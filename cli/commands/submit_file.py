@@ -1,0 +1,285 @@
+"""`rota submit --file`: checks all rows of a file, and then stores their jobs.
+
+The checked jobs wait in a temporary database on disk. So memory stays constant, the file can be a pipe, and a change of the
+file between the two steps does no harm.
+
+Each job has a key, so that a second try stores no job twice. A row without a key gets one from its content, not from its
+position or its file. People correct, sort, extend and convert a file before they send it again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import pickle
+import sqlite3
+import sys
+import time
+from contextlib import closing
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import typer
+from rota.cli.cells import Cells
+from rota.cli.job_rows import Rows
+from rota.cli.render import output
+from rota.cli.row_jobs import ColumnError, RowJobs
+from rota.sched.base.errors import Refused, RotaError, UsageError
+from rota.sched.client import plans
+from rota.sched.model.job import KEY_SECONDS
+from rota.sched.model.request import request_hash
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from rota.sched.client.client import Client
+    from rota.sched.model.job import JobRef, NewJob
+    from rota.sched.store.transaction import Transaction
+
+    Batch = list[tuple[int, NewJob]]
+    """Jobs with the numbers of their rows."""
+
+MOST_PROBLEMS = 10
+"""The check stops after this many bad rows."""
+PROGRESS_SECONDS = 2
+_BATCH_BYTES = 4_000_000
+_DERIVED = "file:"
+"""The beginning of the keys that Rota derives from rows."""
+_DAYS = KEY_SECONDS // 86_400
+
+
+@dataclass
+class Counts:
+    """The result, as --json prints it.
+
+    rows: the rows with a job.
+    stored: the new jobs.
+    duplicates: the rows whose job was stored before, or by an earlier row with the same key.
+    cancelled: the duplicates whose job was cancelled.
+    conflicts: the rows whose key belongs to a job with other options.
+    """
+
+    rows: int = 0
+    stored: int = 0
+    duplicates: int = 0
+    cancelled: int = 0
+    conflicts: int = 0
+
+
+def submit_file(
+    client: Client,
+    shared: Mapping[str, Any],
+    batch_name: str | None,
+    *,
+    file: str,
+    encoding: str | None,
+    separator: str | None,
+    decimal: str | None,
+    dates: str | None,
+    ignore: Sequence[str] | None,
+    dry_run: bool,
+) -> None:
+    """Submits the jobs of a file. `shared` has the command's options for all jobs, and `batch_name` is its --key."""
+    cells = Cells(decimal, dates)
+    maker = RowJobs(client.run(client.store.handlers()), shared, cells)
+    rows = Rows(file, maker.names(), encoding, separator, ignore or ())
+    problems = _Problems(rows.name)
+    with closing(_Spool(batch_name)) as spool:
+        progress = _Progress()
+        for row in rows:
+            cells.separator = rows.separator
+            try:
+                if row.problem:
+                    problems.add(row.number, row.problem)
+                else:
+                    spool.add(row.number, *maker.job(row.values))
+            except RotaError as error:
+                problems.add(row.number, str(error), last=isinstance(error, ColumnError))
+            if row.number % plans.BATCH == 0:
+                progress.show(f"checked {row.number:,} rows")
+        problems.refuse()
+        if not spool.rows:
+            raise UsageError(f"{rows.name} has no jobs: give a header and a row for each job, or JSON Lines")
+        if spool.twin:
+            output.complain(
+                f"{rows.name}: {spool.twins:,} of the rows repeat an earlier row, and each is a job: {spool.twin}"
+            )
+        _check_keys(client, spool, problems)
+        counts = _store(client, spool, dry_run=dry_run)
+    _report(counts, dry_run=dry_run)
+
+
+class _Problems:
+    """Prints bad rows."""
+
+    def __init__(self, file: str) -> None:
+        self._file = file
+        self._count = 0
+
+    def add(self, number: int, problem: str, *, last: bool = False) -> None:
+        output.complain(f"{self._file}, row {number}: {problem}")
+        self._count += 1
+        if last or self._count == MOST_PROBLEMS:
+            raise UsageError(f"nothing was stored, and the check stopped at row {number}: correct it and try again")
+
+    def refuse(self) -> None:
+        if self._count:
+            raise UsageError(f"nothing was stored: correct {'this row' if self._count == 1 else 'these rows'}")
+
+
+class _Progress:
+    """Prints the first line to stderr, and then one every few seconds."""
+
+    def __init__(self) -> None:
+        self._next = 0.0
+
+    def show(self, line: str) -> None:
+        if time.monotonic() >= self._next:
+            output.complain(line)
+            sys.stderr.flush()
+            self._next = time.monotonic() + PROGRESS_SECONDS
+
+
+class _Spool:
+    """The checked jobs, on disk. It gives each job its key."""
+
+    def __init__(self, batch_name: str | None) -> None:
+        self._name = batch_name
+        self._db = sqlite3.connect("")  # a temporary file, which disappears with the process
+        self._db.executescript("""
+            pragma journal_mode = off;
+            create table batch (jobs blob);
+            create table seen (digest blob primary key, first integer, request text, times integer) without rowid;
+        """)
+        self._batch: Batch = []
+        self._bytes = 0
+        self.rows = 0
+        self.twins = 0
+        """The number of rows without a key that are equal to an earlier one."""
+        self.twin = ""
+        """The first of them, in words."""
+
+    def add(self, number: int, job: NewJob, timed: bool) -> None:  # noqa: FBT001 - as `RowJobs.job` returns it
+        """Raises UsageError if an earlier row has the same key or name, but another job."""
+        if job.key or job.name:
+            what = f"key {job.key!r}" if job.key else f"name {job.name!r}"
+            first, request, _ = self._note(_digest(what), number, job.request[:16])
+            if request != job.request[:16]:
+                raise UsageError(f"row {first} has the same {what}, but another job: change one of them")
+        else:
+            # The command's time and policy are left out: a second try with `--at "$(date ...)"` has the same keys.
+            digest = _digest(self._name, job.handler, job.args, job.tenant, timed and job.when.to_json())
+            first, _, times = self._note(digest, number, "")
+            if times > 1:
+                self.twins += 1
+                self.twin = self.twin or f"row {number} equals row {first}"
+            own = replace(job.policy, trace=None, meta=None)
+            request = request_hash(job.handler, job.args, job.queue, job.tenant, job.when, own)
+            job = job._replace(key=f"{_DERIVED}{digest.hex()}:{times}", request=request)
+        self.rows += 1
+        self._batch.append((number, job))
+        self._bytes += len(job.args)
+        if len(self._batch) == plans.BATCH or self._bytes > _BATCH_BYTES:
+            self._flush()
+
+    def _note(self, digest: bytes, number: int, request: str) -> tuple[int, str, int]:
+        """Counts a row. Returns the first row with this digest, its request, and the count."""
+        if self._db.execute("insert or ignore into seen values (?, ?, ?, 1)", (digest, number, request)).rowcount:
+            return number, request, 1
+        self._db.execute("update seen set times = times + 1 where digest = ?", (digest,))
+        found: tuple[int, str, int]
+        (found,) = self._db.execute("select first, request, times from seen where digest = ?", (digest,))
+        return found
+
+    def _flush(self) -> None:
+        if self._batch:
+            self._db.execute("insert into batch values (?)", (pickle.dumps(self._batch),))
+        self._batch, self._bytes = [], 0
+
+    def batches(self) -> Iterator[Batch]:
+        self._flush()
+        for (jobs,) in self._db.execute("select jobs from batch order by rowid"):
+            yield pickle.loads(jobs)  # noqa: S301 - this process has written them
+
+    def close(self) -> None:
+        self._db.close()
+
+
+def _digest(*parts: object) -> bytes:
+    """A second try may run on a later version of Rota, so the digest of the same parts must never change."""
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).digest()[:16]
+
+
+def _check_keys(client: Client, spool: _Spool, problems: _Problems) -> None:
+    """Finds the rows whose own key or name belongs to another job, in transactions that roll back."""
+    progress = _Progress()
+    for batch in spool.batches():
+        if own := [(number, job) for number, job in batch if not (job.key or "").startswith(_DERIVED)]:
+            for (number, _), answer in zip(own, _submit(client, own, dry=True), strict=True):
+                if isinstance(answer, Refused):
+                    problems.add(number, str(answer))
+            if spool.rows > plans.BATCH:
+                progress.show(f"checked the keys up to row {own[-1][0]:,}")
+    problems.refuse()
+
+
+def _store(client: Client, spool: _Spool, *, dry_run: bool) -> Counts:
+    counts, progress = Counts(), _Progress()
+    try:
+        for batch in spool.batches():
+            for (number, _), answer in zip(batch, _submit(client, batch, dry=dry_run), strict=True):
+                _count(counts, number, answer)
+            if counts.rows < spool.rows:
+                progress.show(f"{'tried' if dry_run else 'submitted'} {counts.rows:,} of {spool.rows:,} rows")
+    except (RotaError, KeyboardInterrupt):
+        if not dry_run:
+            output.complain(
+                f"stopped after {counts.rows:,} of {spool.rows:,} rows. Run the same command again within {_DAYS} days: "
+                "it stores only the rest"
+            )
+        raise
+    return counts
+
+
+def _count(counts: Counts, number: int, answer: JobRef | Refused) -> None:
+    """Counts the answer for a row. Prints the first conflict, and the first cancelled job."""
+    counts.rows += 1
+    if isinstance(answer, Refused):
+        counts.conflicts += 1
+        if counts.conflicts == 1:
+            output.complain(f"row {number}: {answer}")
+    elif not answer.duplicate:
+        counts.stored += 1
+    else:
+        counts.duplicates += 1
+        counts.cancelled += bool(answer.cancelled)
+        if answer.cancelled and counts.cancelled == 1:
+            output.complain(f"row {number} belongs to job {answer.id}, which will not run: {answer.cancelled}")
+
+
+def _submit(client: Client, batch: Batch, *, dry: bool) -> list[JobRef | Refused]:
+    def attempt(jobs: list[NewJob], repeated: bool) -> Transaction[list[JobRef | Refused]]:  # noqa: FBT001
+        txn = client.store.submit(jobs, repeated=repeated)
+        return replace(txn, dry=True, single=False) if dry else txn
+
+    plan = plans.surely(partial(attempt, [job for _, job in batch]), "run the same command again")
+    return client._do(plan)  # noqa: SLF001 - `submit_many` would stop at the first conflict, without its position
+
+
+def _report(counts: Counts, *, dry_run: bool) -> None:
+    others = {
+        "already stored": counts.duplicates - counts.cancelled,
+        "already stored and cancelled": counts.cancelled,
+        "already stored with other options": counts.conflicts,
+    }
+    words = [f"{'would store' if dry_run else 'stored'} {counts.stored:,} job{'' if counts.stored == 1 else 's'}"]
+    words += [f"{number:,} {what}" for what, number in others.items() if number]
+    output.report(asdict(counts) | {"dry_run": dry_run}, ", ".join(words))
+    if counts.stored < counts.rows:
+        output.complain(
+            f"Rota skips a row that it has stored within {_DAYS} days. To run such rows again, name a new batch with "
+            "--key NAME. Rows with a key of their own need new keys"
+        )
+    if counts.cancelled or counts.conflicts:
+        raise typer.Exit(1)
