@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
+from datetime import datetime
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
@@ -157,7 +158,7 @@ class Cells:
         """Returns a date, with or without a time, in ISO 8601. Other text stays as it is."""
         found = _DATE.fullmatch(text)
         if found is None:
-            return text
+            return _with_month_name(text)
         year, mark, month, day, clock = found.groups()
         if len(year) < 4:
             if len(day) < 4:
@@ -168,6 +169,14 @@ class Cells:
             month_first = self._order == "mdy" if self._order else second > 12 and mark != "."
             month, day = (first, second) if month_first else (second, first)
         return f"{year}-{month:0>2}-{day:0>2}" + (f"T{_clock(clock)}" if clock else "")
+
+
+def _with_month_name(text: str) -> str:
+    """Turns `2-Jan-2030` and `January 2, 2030` into ISO 8601."""
+    for form in ("%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y"):
+        with suppress(ValueError):
+            return datetime.strptime(re.sub(r"[\s,.-]+", " ", text), form).date().isoformat()  # noqa: DTZ007 - a date
+    return text
 
 
 def _clock(text: str) -> str:

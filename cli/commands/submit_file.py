@@ -188,9 +188,10 @@ class _Spool:
         if self._db.execute("insert or ignore into seen values (?, ?, ?, 1)", (digest, number, request)).rowcount:
             return number, request, 1
         self._db.execute("update seen set times = times + 1 where digest = ?", (digest,))
-        found: tuple[int, str, int]
-        (found,) = self._db.execute("select first, request, times from seen where digest = ?", (digest,))
-        return found
+        ((first, request, times),) = self._db.execute(
+            "select first, request, times from seen where digest = ?", [digest]
+        )
+        return first, request, times
 
     def _flush(self) -> None:
         if self._batch:

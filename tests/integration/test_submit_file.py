@@ -7,6 +7,7 @@ from datetime import date, datetime
 from decimal import Decimal
 from typing import Literal
 
+import psycopg
 import pytest
 from rota import App, Client
 from rota.cli.commands import submit_file
@@ -60,20 +61,22 @@ class Shop:
 
 def opened(url):
     with Client.open(url) as client:
-        rows = [HandlerRow(each.name, "shop", "default", each.schema) for each in (bill, typed, anything)]
-        client.run(client.store.announce(rows, ["default"]))
+        rows = [HandlerRow(each.name, "shop", "shop", each.schema) for each in (bill, typed, anything)]
+        client.run(client.store.announce(rows, ["shop"]))
         yield Shop(client, url)
 
 
 @pytest.fixture
-def shop(store_url):
-    yield from opened(store_url)
+def shop(module_store_url):
+    with psycopg.connect(module_store_url) as database:
+        database.execute("delete from rota.job; delete from rota.key")
+    yield from opened(module_store_url)
 
 
 @pytest.fixture(params=["postgres", "sqlite"])
 def each_shop(request, tmp_path):
     if request.param == "postgres":
-        yield from opened(request.getfixturevalue("store_url"))
+        yield request.getfixturevalue("shop")
     else:
         open_store(url := f"sqlite:///{tmp_path}/jobs.db").migrate()
         yield from opened(url)
@@ -108,6 +111,7 @@ def test_each_form_of_a_file_gives_the_same_jobs(shop, form):
         ("day", "1.2.2030", [], "2030-02-01"),
         ("day", "1/2/2030 0:00", ["--dates", "mdy"], "2030-01-02"),
         ("moment", "1/13/2030 9:05 PM", ["--tz", "Europe/Paris"], "2030-01-13T21:05:00+01:00"),
+        ("day", "2-Jan-2030", [], "2030-01-02"),
         ("paid", "TRUE", [], True),
         ("size", "Large", [], "large"),
         ("tags", '[""a""]', [], ["a"]),
@@ -190,7 +194,7 @@ def test_only_another_batch_or_tenant_stores_a_row_again(shop):
     assert shop.submit(data, "bill").stdout == "stored 1 job\n"
     later = shop.submit(data, "bill", "--in", "1h")
     assert (later.exit_code, "with other options" in later.stdout, "--key NAME" in later.output) == (1, True, True)
-    shop.client.cancel(shop.jobs()[0]["job_id"])
+    shop.client.cancel(shop.jobs()[0]["id"])
     assert shop.submit(data, "bill").exit_code == 1
     for words in (["--key", "monday"], ["--tenant", "acme"]):
         assert shop.submit(data, "bill", *words).stdout == "stored 1 job\n"
@@ -220,8 +224,9 @@ def test_memory_does_not_grow_with_the_file(shop, monkeypatch, tmp_path):
 
 
 @pytest.mark.parametrize("words", [["--args", '{"invoice_id": 1}'], ["--file", "-"]], ids=["one", "file"])
-def test_meta_reaches_the_job(shop, database, words):
+def test_meta_reaches_the_job(shop, words):
     line = ["submit", "bill", "--store", shop.url, *words, "--meta"]
     assert "--meta is '[1]'" in CliRunner().invoke(command_line, [*line, "[1]"]).output
     CliRunner().invoke(command_line, [*line, '{"request": "r-1"}'], input="invoice_id\n1\n")
-    assert database.execute("select policy -> 'meta' from rota.job").fetchall() == [({"request": "r-1"},)]
+    with psycopg.connect(shop.url) as database:
+        assert database.execute("select policy -> 'meta' from rota.job").fetchall() == [({"request": "r-1"},)]
