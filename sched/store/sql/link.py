@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import threading
 import time
 import weakref
@@ -39,6 +40,10 @@ _COLLISIONS = {1205, 1213, 1020}
 """MySQL's errors for a lock timeout, a deadlock, and a row that has changed."""
 _MISSING = {1146, 1054}
 """MySQL's errors for a missing table and a missing column."""
+_READ_ONLY = {1792, 1836, 1874}
+"""MySQL's errors for a transaction, a server and an InnoDB that are read-only."""
+_FORBIDDEN = 1290
+"""MySQL's error for a statement that an option of the server forbids, such as `--read-only`."""
 
 
 _WRITERS: set[tuple[str | None, int]] = set()
@@ -56,6 +61,15 @@ def note_writers(engine: sa.Engine) -> None:
 
     for event, listener in (("begin", begin), ("commit", end), ("rollback", end)):
         sa.event.listen(engine, event, listener)
+
+
+def leave_read_only(engine: sa.Engine) -> None:
+    """Treats a connection that cannot write as lost. After a failover, only a new connection reaches the new primary."""
+
+    @sa.event.listens_for(engine, "handle_error")
+    def leave(context: Any) -> None:
+        if _read_only(context.sqlalchemy_exception):
+            context.is_disconnect = True
 
 
 _TURN = threading.RLock()
@@ -214,6 +228,15 @@ def translate(error: exc.DBAPIError) -> RotaError:
     code = _code(error)
     if code in _MISSING or text.startswith(("no such table", "no such column")):
         return NotMigrated(f"the store has no schema for this version of Rota ({text}): run `rota migrate`")
+    if _read_only(error):
+        return Unreachable(
+            f"the store is read-only: {text}; wait for the failover to end, or point ROTA_STORE at the primary"
+        )
+    if "CERTIFICATE_VERIFY_FAILED" in text:
+        return Unreachable(
+            f"the store's certificate is not trusted: {text}; name its authority with ssl-ca=FILE in "
+            "the URL. ssl-mode=VERIFY_CA skips the check of the host name, and ssl-mode=REQUIRED without ssl-ca skips all checks"
+        )
     if isinstance(error, exc.OperationalError | exc.InterfaceError) or error.connection_invalidated:
         outage = Unreachable(f"the store cannot be used: {text}; is the server running, and is ROTA_STORE right?")
         outage.unknown = error.connection_invalidated
@@ -234,6 +257,12 @@ def is_contention(error: BaseException) -> bool:
 def _collided(error: exc.DBAPIError) -> bool:
     """Whether another transaction was in the way. An integrity error means that it has just stored the same row."""
     return isinstance(error, exc.IntegrityError) or _locked(error) or _code(error) in _COLLISIONS
+
+
+def _read_only(error: BaseException | None) -> bool:
+    if not isinstance(error, exc.DBAPIError):
+        return False
+    return _code(error) in _READ_ONLY or (_code(error) == _FORBIDDEN and bool(re.search("read.only", str(error.orig))))
 
 
 def _locked(error: exc.DBAPIError) -> bool:

@@ -12,7 +12,6 @@ import sqlalchemy as sa
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
-from rota.sched.base.urls import shown
 from rota.sched.store.common.changes import carry_out
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import gap_locks
@@ -26,6 +25,7 @@ from rota.sched.store.sql.claim import Claims
 from rota.sched.store.sql.clock_changes import ClockChanges
 from rota.sched.store.sql.dead import DeadRuns
 from rota.sched.store.sql.declarations import DeclaredSchedules
+from rota.sched.store.sql.drivers import MYSQL, Address
 from rota.sched.store.sql.events import EventOutbox
 from rota.sched.store.sql.find_job import FindJob
 from rota.sched.store.sql.fire_schedules import FireSchedules
@@ -41,6 +41,7 @@ from rota.sched.store.sql.link import (
     drive,
     is_contention,
     is_outage,
+    leave_read_only,
     note_writers,
     translate,
     translated,
@@ -69,10 +70,6 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
 T = TypeVar("T")
-
-DRIVERS = {"sqlite": ("pysqlite", "aiosqlite"), "mysql": ("pymysql", "aiomysql"), "mariadb": ("pymysql", "aiomysql")}
-"""The driver of each database, and its asyncio twin."""
-
 
 LISTEN_SECONDS = 0.1
 """The interval at which a process looks for changes by other processes in SQLite."""
@@ -125,14 +122,8 @@ class SqlStore(
     """Whether a commit in SQLite survives a power failure. Only tests turn this off."""
 
     def __init__(self, url: str) -> None:
-        try:
-            self._url = sa.make_url(url)
-            self.dialect = self._url.get_backend_name()
-        except (exc.ArgumentError, ValueError):
-            example = "sqlite:///jobs.db, or mysql://USER:PASSWORD@HOST:PORT/DATABASE"
-            raise UsageError(f"store URL {shown(url)}: expected {example}") from None
-        if self.dialect == "sqlite" and self._url.database in {None, "", ":memory:"}:
-            raise UsageError(f"store URL {shown(url)}: an SQLite store needs a file, as in sqlite:///jobs.db")
+        self._address = Address(url)
+        self._url, self.dialect = self._address.url, self._address.dialect
         self.masked_url = mask(url)
 
     # Connections.
@@ -141,9 +132,11 @@ class SqlStore(
     def _engine(self) -> sa.Engine:
         """The engine for the schema."""
         if self._url.query.get("mode") == "memory":  # the database ends with its last connection
-            return self._prepared(self._create(sa.create_engine, 0, self.engine_options(1)))
+            return self._prepared(self._create(sa.create_engine, self.engine_options(1)))
         waiting = {"read_timeout": PATIENCE, "write_timeout": PATIENCE}  # PyMySQL would wait without end
-        return self._unpooled({"connect_args": waiting} if self._driver(0).get_driver_name() == "pymysql" else {})
+        with self._installed():
+            driver = self._address.for_driver(asyncio=False).get_driver_name()
+        return self._unpooled({"connect_args": waiting} if driver == "pymysql" else {})
 
     @cached_property
     def _link_engine(self) -> sa.Engine:
@@ -154,7 +147,7 @@ class SqlStore(
     def _unpooled(self, more: dict[str, Any]) -> sa.Engine:
         """An engine that keeps no connection, so that a forked child finds none of its parent's."""
         options = {key: value for key, value in self.engine_options(1).items() if not key.startswith(("pool", "max_"))}
-        return self._prepared(self._create(sa.create_engine, 0, options | more | {"poolclass": sa.NullPool}))
+        return self._prepared(self._create(sa.create_engine, options | more | {"poolclass": sa.NullPool}))
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
         """A new connection, opened at first use. It gives up a transaction after `seconds`."""
@@ -189,7 +182,7 @@ class SqlStore(
     def engine(self, purpose: str, size: int) -> sa.Engine:
         """A pool of `size` connections for the transactions of handlers."""
         del purpose
-        engine = self._prepared(self._create(sa.create_engine, 0, self._pool(size)))
+        engine = self._prepared(self._create(sa.create_engine, self._pool(size)))
         if self.dialect == "sqlite":
             note_writers(engine)
         return engine
@@ -197,7 +190,7 @@ class SqlStore(
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
         """The asyncio twin of `engine`."""
         del purpose
-        engine = self._create(create_async_engine, 1, self._pool(size))
+        engine = self._create(create_async_engine, self._pool(size))
         self._prepared(engine.sync_engine)
         return engine
 
@@ -207,16 +200,19 @@ class SqlStore(
             options["connect_args"] = {**options.get("connect_args", {}), "cached_statements": 0}
         return options
 
-    def _driver(self, which: int) -> sa.URL:
-        """The URL with a driver, unless it names one."""
-        if "+" in self._url.drivername or self.dialect not in DRIVERS:
-            return self._url
-        return self._url.set(drivername=f"{self.dialect}+{DRIVERS[self.dialect][which]}")
+    def _create(self, create: Callable[..., T], options: dict[str, Any]) -> T:
+        if self._url.query.get("mode") == "memory":  # SQLAlchemy's default pools for it take no size
+            options = {
+                "poolclass": sa.AsyncAdaptedQueuePool if create is create_async_engine else sa.QueuePool
+            } | options
+        with self._installed():
+            return create(self._address.for_driver(asyncio=create is create_async_engine), **options)
 
-    def _create(self, create: Callable[..., T], which: int, options: dict[str, Any]) -> T:
-        """Creates an engine. Raises UsageError if its driver is not installed."""
+    @contextmanager
+    def _installed(self) -> Iterator[None]:
+        """Raises UsageError if the block needs a driver that is not installed."""
         try:
-            return create(self._driver(which), **options)
+            yield
         except ModuleNotFoundError as error:
             if error.name in extras.modules("mysql"):
                 raise extras.missing("a store in MariaDB or MySQL", "mysql") from error
@@ -235,6 +231,10 @@ class SqlStore(
         if self.dialect == "sqlite":
             sa.event.listen(engine, "connect", self._set_up)
             sa.event.listen(engine, "begin", _begin)
+        if self._address.tls is not None:
+            self._address.tls.apply(engine)
+        if self.dialect in MYSQL:
+            leave_read_only(engine)
         return engine
 
     def _set_up(self, connection: Any, _record: object) -> None:
@@ -283,7 +283,7 @@ class SqlStore(
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
         """Settles the ends of a group, and limits how long its writes wait for a row, or for a table in MariaDB and MySQL."""
-        if self.dialect in {"mysql", "mariadb"}:  # they count in whole seconds
+        if self.dialect in MYSQL:  # they count in whole seconds
             with closing(
                 connection.connection.cursor()
             ) as cursor:  # for SQL text, the seal would discard the connection

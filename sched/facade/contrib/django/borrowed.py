@@ -15,8 +15,6 @@ from rota.sched.store import open_store
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rota.sched.store.protocol import Store
-
 
 def client(alias: str | None) -> Client:
     """A client for the store that is this database of Django. With None, for the store in the settings."""
@@ -25,21 +23,7 @@ def client(alias: str | None) -> Client:
 
 @cache
 def _open(url: str) -> Client:
-    return Client(store_at(url))
-
-
-def store_at(url: str) -> Store:
-    """Like `open_store`, but also for the SQLite database in memory that Django's tests use."""
-    if not (url.startswith("sqlite:") and "mode=memory" in url):
-        return open_store(url)
-    from rota.sched.store.sql.store import SqlStore  # noqa: PLC0415 - a project on Postgres does not need it
-    from sqlalchemy import QueuePool  # noqa: PLC0415
-
-    class InMemory(SqlStore):
-        def engine_options(self, size: int) -> dict[str, Any]:
-            return super().engine_options(size) | {"poolclass": QueuePool}
-
-    return InMemory(url)
+    return Client(open_store(url))
 
 
 @contextmanager

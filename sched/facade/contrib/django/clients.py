@@ -9,6 +9,7 @@ from django.db import connections
 from rota.contrib.django import borrowed, config, submitting
 from rota.sched.client.client import Client
 from rota.sched.client.default import Clients
+from rota.sched.store import open_store
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -41,4 +42,4 @@ def of_project() -> Clients:
 
 @cache
 def _open(url: str) -> Clients:
-    return Clients.of(_JoiningClient(borrowed.store_at(url)))
+    return Clients.of(_JoiningClient(open_store(url)))

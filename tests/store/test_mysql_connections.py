@@ -1,0 +1,125 @@
+"""All connections to MariaDB and MySQL follow the URL's TLS, and Rota leaves one that has become read-only."""
+
+import shutil
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+import sqlalchemy as sa
+from rota import Client, RotaError, Unreachable
+from rota.sched.model.job import Call
+from rota.sched.store import open_store
+from servers import MariaDB
+
+from tests.conftest import own
+from tests.sql_servers import mariadb_url  # noqa: F401
+from tests.store.sql import execute
+
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("mariadb-connections")]
+
+CIPHER = sa.text("show session status like 'Ssl_cipher'")
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    """Has two certificates for the name localhost: the server's, and another."""
+    if not shutil.which("openssl"):
+        pytest.skip("openssl is not installed")
+    folder = tmp_path_factory.mktemp("certificates")
+    for name in ("server", "other"):
+        key = ["-newkey", "rsa:2048", "-nodes", "-keyout", f"{name}.key", "-out", f"{name}.pem"]
+        subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
+        subprocess.run(["openssl", "req", "-x509", *key, *subject], cwd=folder, capture_output=True, check=True)
+    return folder
+
+
+def serve(tmp_path_factory, *options):
+    class Server(MariaDB):
+        def _options(self):
+            return [*super()._options(), *options]
+
+    with contextmanager(own)(Server, tmp_path_factory.mktemp("mariadb")) as start:
+        yield start().url
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory, folder):
+    yield from serve(tmp_path_factory, f"--ssl-cert={folder}/server.pem", f"--ssl-key={folder}/server.key")
+
+
+@pytest.fixture(scope="module")
+def plain(tmp_path_factory):
+    yield from serve(tmp_path_factory, "--skip-ssl")
+
+
+async def encrypted(url, kind):
+    """Whether a connection of this kind has TLS."""
+    store = open_store(url)
+    if kind == "link":
+        link = store.link("test")
+        try:
+            return bool(link.run(execute(CIPHER))[0][1])
+        finally:
+            link.close()
+    if kind == "handler":
+        engine = store.engine("test", 1)
+        try:
+            with engine.connect() as connection:
+                return bool(connection.execute(CIPHER).one()[1])
+        finally:
+            engine.dispose()
+    engine = store.async_engine("test", 1)
+    try:
+        async with engine.connect() as connection:
+            return bool((await connection.execute(CIPHER)).one()[1])
+    finally:
+        await engine.dispose()
+
+
+each_kind = pytest.mark.parametrize("kind", ["link", "handler", "async handler"])
+
+
+@each_kind
+async def test_every_connection_has_the_tls_of_the_url(secure, folder, kind):
+    assert await encrypted(secure, kind)
+    assert await encrypted(f"{secure}?ssl-mode=REQUIRED", kind)
+    assert await encrypted(f"{secure}?ssl-mode=VERIFY_CA&ssl-ca={folder}/server.pem", kind)
+    assert await encrypted(f"{secure.replace('127.0.0.1', 'localhost')}?ssl_ca={folder}/server.pem", kind)
+    assert not await encrypted(f"{secure}?ssl-mode=DISABLED", kind)
+
+
+@each_kind
+@pytest.mark.parametrize("options", ["ssl=true", "ssl_ca={}/server.pem", "ssl-mode=VERIFY_CA&ssl-ca={}/other.pem"])
+async def test_no_connection_trusts_a_certificate_of_another_authority_or_host(secure, folder, kind, options):
+    with pytest.raises((Unreachable, sa.exc.OperationalError)) as raised:
+        await encrypted(f"{secure}?{options.format(folder)}", kind)
+    assert ("ssl-ca=FILE" if kind == "link" else "CERTIFICATE_VERIFY_FAILED") in str(raised.value)
+
+
+@each_kind
+async def test_a_server_without_tls_is_used_only_if_the_url_allows_it(plain, kind):
+    assert not await encrypted(plain, kind)
+    with pytest.raises((Unreachable, sa.exc.OperationalError), match=r"requires TLS|SSL is required"):
+        await encrypted(f"{plain}?ssl-mode=REQUIRED", kind)
+
+
+def test_a_missing_certificate_is_named(secure):
+    with pytest.raises(RotaError, match=r"ssl-ca=/missing\.pem, which cannot be loaded"):
+        open_store(f"{secure}?ssl-ca=/missing.pem").migrate()
+
+
+def test_a_read_only_connection_is_left(mariadb_url):  # noqa: F811
+    store, read_only = open_store(mariadb_url), "set session transaction read only"
+    store.migrate()
+    with Client(store) as client:
+        client.run(execute(sa.text(read_only)))
+        assert not client.submit(Call("ship", {}, "shop")).duplicate
+
+    engine, write = store.engine("test", 1), sa.text("delete from rota_job")
+    with engine.begin() as connection:
+        connection.exec_driver_sql(read_only)
+    with pytest.raises(Unreachable, match="read-only"), store.outages(), engine.begin() as connection:
+        connection.execute(write)
+    with engine.begin() as connection:
+        assert connection.execute(write).rowcount == 1
+    engine.dispose()
