@@ -31,6 +31,7 @@ BENCHES = (
     "churn",
     "history",
     "redrive",
+    "submit_file",
     "limits",
     "balance",
     "shards",

@@ -6,7 +6,7 @@ import re
 
 _HIDDEN = "***"
 _SECRET_FIELD = re.compile(
-    r"(?P<name>\b(?:password|passwd|sslpassword|secret|token|ssl_options)\s*=\s*)(?P<value>'[^']*'|[^&\s]+)",
+    r"(?P<name>\b(?:(?:ssl_?(?:key_?)?)?password|passwd|secret|token|ssl_options)\s*=\s*)(?P<value>'[^']*'|[^&\s]+)",
     re.IGNORECASE,
 )
 

@@ -29,6 +29,9 @@ CONNECT_SECONDS = 5.0
 HANDSHAKE_SECONDS = 10.0
 """The additional time for TLS and the login, if the URL has one host and no `connection_timeout`."""
 
+CELERY_SCHEMES = {"pyamqp": "amqp", "librabbitmq": "amqp", "pyamqps": "amqps"}
+"""Celery's names for the schemes of RabbitMQ."""
+
 _NEXT_URL = re.compile(r"[;,](?=[a-z+]+://)")
 _UNESCAPED = re.compile(r"\s|%(?![0-9A-Fa-f]{2})|%00")
 
@@ -107,7 +110,7 @@ class BrokerAddress:
 def parse_broker(url: str, namespace: str = "") -> BrokerAddress:
     """Parses `amqp://user:password@host:port/vhost?option=value` or `amqps://...`.
 
-    The vhost is `/` if the path is missing, `/` or `/%2F`. The options have the names of RabbitMQ's URI specification:
+    The vhost is `/` if the path is missing, `/`, `//` or `/%2F`. The options have the names of RabbitMQ's URI specification:
     `heartbeat` (seconds) and `connection_timeout` (milliseconds). An amqps URL can also have `cacertfile`, `certfile`, `keyfile`,
     `password`, `server_name_indication` and `verify` (`verify_peer` or `verify_none`).
 
@@ -139,24 +142,23 @@ def _join(addresses: list[BrokerAddress]) -> BrokerAddress:
 
 def _parse(url: str, namespace: str) -> BrokerAddress:
     parts = split_url(url)
-    if parts.scheme not in {"amqp", "amqps"}:
+    scheme = CELERY_SCHEMES.get(parts.scheme, parts.scheme)
+    if scheme not in {"amqp", "amqps"}:
         raise ValueError(f"the scheme is {parts.scheme!r}, not amqp or amqps")
     if parts.fragment:
         raise ValueError("it has a fragment ('#'), which has no meaning here")
-    secure = parts.scheme == "amqps"
     password = unquote(parts.password) if parts.password is not None else "" if parts.username else "guest"
     times: dict[str, Any] = {}
-    tls: dict[str, Any] = {}
+    options = []
     for name, value in parse_qsl(parts.query, keep_blank_values=True):
         if name == "heartbeat":
             times["heartbeat"] = _whole(name, value, 3600)
         elif name == "connection_timeout":
             times["connect_timeout"] = times["open_timeout"] = _whole(name, value, 600_000) / 1000
         else:
-            tls |= _tls_option(name, value)
-    if tls and not secure:
-        raise ValueError("it has options that only amqps supports")
-    (host, port), *others = _hosts(parts, 5671 if secure else 5672)
+            options.append((name, value))
+    tls = _tls(options, secure=scheme == "amqps")
+    (host, port), *others = _hosts(parts, 5671 if tls else 5672)
     return BrokerAddress(
         host=host,
         port=port,
@@ -165,7 +167,7 @@ def _parse(url: str, namespace: str) -> BrokerAddress:
         password=password,
         vhost=_vhost(parts.path),
         masked=mask(url),
-        tls=Tls(**tls) if secure else None,
+        tls=tls,
         namespace=namespace,
         **times,
     )
@@ -186,7 +188,7 @@ def _port(parts: SplitResult) -> int | None:
 
 
 def _vhost(path: str) -> str:
-    if path in {"", "/"}:
+    if path in {"", "/", "//"}:
         return "/"
     vhost = path[1:]
     if not vhost.strip("/") or "/" in vhost:
@@ -206,18 +208,46 @@ _TLS = {
     "keyfile": "key_file",
     "password": "key_password",
     "server_name_indication": "server_name",
+    "cafile": "ca_file",  # aio-pika
+    "ssl_ca_certs": "ca_file",  # Celery, like the rest
+    "ssl_certfile": "cert_file",
+    "ssl_keyfile": "key_file",
+    "ssl_server_hostname": "server_name",
 }
 """The text options, with the fields of `Tls` that they set."""
+_SWITCHES = {
+    "ssl": ("secure", {"true": True, "1": True, "false": False, "0": False}),
+    "verify": ("verify", {"verify_peer": True, "verify_none": False}),
+    "no_verify_ssl": ("verify", {"0": True, "1": False}),
+    "ssl_cert_reqs": ("verify", {"required": True, "optional": True, "none": False}),
+}
+"""The options that turn TLS or its checks on and off, with the meaning of each value."""
 
 
-def _tls_option(name: str, value: str) -> dict[str, str | bool]:
+def _tls(options: list[tuple[str, str]], *, secure: bool) -> Tls | None:
+    """Returns the TLS that the options ask for. `secure` says whether the scheme is amqps."""
+    found: dict[str, Any] = {"secure": True} if secure else {}
+    for name, value in options:
+        target, meaning = _tls_option(name, value)
+        if found.setdefault(target, meaning) != meaning:
+            raise ValueError(f"the option {name} contradicts its scheme or another option")
+    if found.pop("secure", False):
+        return Tls(**found)
+    if found:
+        raise ValueError("it has options that only amqps supports")
+    return None
+
+
+def _tls_option(name: str, value: str) -> tuple[str, str | bool]:
     if name in _TLS:
-        return {_TLS[name]: value}
-    if name != "verify":
+        return _TLS[name], value
+    if name not in _SWITCHES:
         raise ValueError(f"the option {name!r} is unknown")
-    if value not in {"verify_peer", "verify_none"}:
-        raise ValueError(f"verify={value!r} is neither verify_peer nor verify_none")
-    return {"verify": value == "verify_peer"}
+    target, meanings = _SWITCHES[name]
+    word = value.lower().removeprefix("ssl.").removeprefix("cert_")  # Celery takes Python's constants
+    if word not in meanings:
+        raise ValueError(f"{name}={value!r} is neither {' nor '.join(meanings)}")
+    return target, meanings[word]
 
 
 def check_url(url: object, app: str) -> str:

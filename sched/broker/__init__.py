@@ -6,7 +6,7 @@ from importlib.metadata import entry_points
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
-from rota.sched.base.urls import shown
+from rota.sched.base.urls import CELERY_SCHEMES, shown
 
 if TYPE_CHECKING:
     from rota.sched.broker.protocol import Broker
@@ -18,7 +18,8 @@ ENTRY_POINTS = "rota.brokers"
 def open_broker(url: str, namespace: str = "") -> Broker:
     """The broker at `url`. Does not connect yet. Raises UsageError if the URL is invalid or has an unknown scheme."""
     scheme = url.partition(":")[0] if isinstance(url, str) else ""
-    for entry in entry_points(group=ENTRY_POINTS, name=scheme):
+    known = entry_points(group=ENTRY_POINTS)
+    for entry in known.select(name=scheme) or known.select(name=CELERY_SCHEMES.get(scheme, scheme)):
         broker: Broker = entry.load()(url, namespace)
         return broker
     raise UsageError(

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 ENTRY_POINTS = "rota.stores"
 """The entry point group of stores. An entry point is named after the URL's scheme, and takes the URL."""
+_NEAR = {"postg": "postgresql", "pgsql": "postgresql", "mysql": "mysql", "mariadb": "mariadb", "sqlite": "sqlite"}
+"""Parts of other programs' schemes, such as `jdbc:postgresql` and `mysql2`, each with Rota's scheme."""
 
 
 def open_store(url: str) -> Store:
@@ -26,7 +28,8 @@ def open_store(url: str) -> Store:
         store: Store = entry.load()(url)
         return store
     known = ", ".join(sorted(entry.name for entry in entry_points(group=ENTRY_POINTS)))
+    near = [own for start, own in _NEAR.items() if "://" in url and start in url.partition("://")[0].lower()]
     raise UsageError(
         f"no store supports the URL scheme {scheme!r}: use postgresql://USER:PASSWORD@HOST:PORT/DATABASE or another of "
-        f"{known}, and check ROTA_STORE or --store"
+        f"{known}, and check ROTA_STORE or --store" + (f". Begin the URL with {near[0]}://" if near else "")
     )

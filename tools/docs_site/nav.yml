@@ -6,6 +6,7 @@ nav:
       - docs/getting-started.md
       - Write jobs:
           - docs/guides/submitting.md
+          - docs/guides/files.md
           - docs/guides/anywhere.md
           - docs/guides/handlers.md
           - docs/guides/scheduling.md

@@ -25,6 +25,7 @@ from rota.sched.store.postgres.connections.link import (
     driving,
 )
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
+from rota.sched.store.postgres.connections.url_options import for_libpq
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.jobs.access import Access
 from rota.sched.store.postgres.jobs.admission import Admission
@@ -100,11 +101,12 @@ class PostgresStore(
         self.schedulers = {}
         scheme, _, rest = url.partition("://")
         try:
-            self._hosts = _hosts(url, f"postgresql://{rest}")
+            split_url(url)  # first, so that no message takes a piece of a password for an option
+            self.url = for_libpq(f"postgresql://{rest}")
+            self._hosts = _hosts(url, self.url)
         except ValueError as error:
             expected = "expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
             raise UsageError(f"store URL {shown(url)}: {expected}; {error}") from None
-        self.url = f"postgresql://{rest}"
         self.masked_url = f"{scheme}://{mask(url).partition('://')[2]}"
         self._headroom = Headroom(self.link("headroom"))
 
