@@ -153,7 +153,8 @@ class Link:
         return value
 
     def _open(self, deadline: float) -> sa.Connection:
-        self._connection = waits.connect(self._engine, deadline)
+        with _right_server():
+            self._connection = waits.connect(self._engine, deadline)
         if self._sqlite:
             _OPEN.add(self)
         else:  # otherwise SQLAlchemy would roll back and close the connection when a forked child exits
@@ -217,9 +218,21 @@ def drive(connection: sa.Connection, steps: Steps[T]) -> T:
 def translated() -> Iterator[None]:
     """Raises Rota's errors instead of SQLAlchemy's."""
     try:
-        yield
+        with _right_server():
+            yield
     except exc.DBAPIError as error:
         raise translate(error) from error
+
+
+@contextmanager
+def _right_server() -> Iterator[None]:
+    """Explains SQLAlchemy's refusal of a MySQL server for a `mariadb://` URL."""
+    try:
+        yield
+    except exc.InvalidRequestError as error:
+        if "not a MariaDB variant" not in str(error):
+            raise
+        raise UsageError("the store's URL begins with mariadb://, but the server is MySQL: write mysql://") from error
 
 
 def translate(error: exc.DBAPIError) -> RotaError:

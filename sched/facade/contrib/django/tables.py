@@ -11,8 +11,9 @@ from typing import Any
 
 from django.core.management.base import CommandError
 from django.db import connections, router
-from rota.contrib.django import borrowed, config
+from rota.contrib.django import config
 from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.store import open_store
 from rota.sched.store.common.forbid_commit import causes
 
 _OF_JOBS = {
@@ -27,7 +28,7 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
     if not _has_tables(using):
         return
     try:
-        with closing(borrowed.store_at(config.store_url(using))) as store:
+        with closing(open_store(config.store_url(using))) as store:
             version = store.migrate()
     except RotaError as error:
         if not any(getattr(getattr(each, "orig", each), "sqlstate", None) == _NO_PRIVILEGE for each in causes(error)):
