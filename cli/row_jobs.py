@@ -8,7 +8,7 @@ from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.cells import is_local
-from rota.cli.commands.definition import DEFINITION, KINDS, advise_queue, defined
+from rota.cli.definition import DEFINITION, KINDS, advise_queue, defined
 from rota.cli.job_rows import Cell, folded
 from rota.cli.render import output
 from rota.sched.base.arguments import quoted
