@@ -1,6 +1,7 @@
 """A broker's URL with several hosts."""
 
 import socket
+from contextlib import suppress
 from urllib.parse import urlsplit
 
 import pytest
@@ -68,7 +69,12 @@ async def test_a_link_passes_dead_nodes_and_moves_on_when_its_node_ends(broker_u
         ports = process.free_port(), silent, first.port, real
         link = BrokerLink(at(broker_url, *ports, options="?connection_timeout=1000"), "test")
         await link.start(BOUND)
-    await until_async(lambda: link.up and link.wire.params.port == real)
+
+    def moved():
+        with suppress(Unreachable):
+            return link.wire.params.port == real
+
+    await until_async(moved)
     await link.close()
 
 

@@ -34,7 +34,8 @@ COMMIT = "select pg_logical_emit_message(true, 'chaos', '') where not pg_is_in_r
 BEATING = "select pid from rota.member where state = 'live' and beat_at > to_timestamp(%s)"
 WORKING = """
 select exists(select from demo_effect where fence > %(number)s) and (
-  exists(select from rota.job where args ->> 'key' = %(key)s) or exists(select from demo_effect where key = %(key)s)
+  exists(select from rota.job where args ->> 'key' = %(key)s) or exists(select from rota.run where args ->> 'key' = %(key)s)
+  or exists(select from demo_effect where key = %(key)s)
 )
 """
 

@@ -44,3 +44,10 @@ def test_some_jobs_are_cancelled_expire_or_kill_their_workers():
     assert sum(job.cancel is not None for job in jobs) > 20
     assert sum(job.expires is not None for job in jobs) > 10
     assert sum(job.handler == "poison" for job in jobs) == 2
+
+
+def test_five_minutes_have_ten_failovers_and_no_job_that_kills_its_worker():
+    plan = draw(1, 300, 3600, ("failover",))
+    assert len(plan.faults) == 10
+    jobs = [job for batch in (*plan.batches, *(fault.bait for fault in plan.faults)) for job in batch.jobs]
+    assert not [job for job in jobs if job.handler == "poison" or job.args.get("dies_after")]

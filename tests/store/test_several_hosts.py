@@ -20,6 +20,7 @@ from tests.waiting import until, until_async
 
 PORT = "select current_setting('port')::int"
 WRITE = "insert into mark default values returning current_setting('port')::int"
+PATIENT = "?connect_timeout=60"
 WAITS = "select pid from pg_stat_activity where wait_event = 'SyncRep'"
 
 
@@ -75,12 +76,13 @@ def servers(tmp_path_factory):
 def pair(servers):
     """The two servers, and a store that lists the older one first."""
     old, new = servers
-    store = open_store(behind(new.url, port(old)))
+    store = open_store(behind(new.url, port(old), options=PATIENT))
     yield old, new, store
     old.thaw()
     for server in servers:
         set_for_all(server, "default_transaction_read_only", "off")
         set_for_all(server, "synchronous_standby_names", "")
+    until(lambda: not rows(old.url, WAITS))
 
 
 def port(server):
@@ -168,11 +170,14 @@ def test_a_server_that_becomes_read_only_is_left_without_an_error(pair):
 
 @pytest.mark.parametrize("fault", [Postgres.freeze, lose_standby], ids=["silent", "deposed"])
 def test_a_handlers_transaction_and_the_idle_connections_leave_a_former_primary(pair, fault):
-    old, new, store = pair
+    old, new, _ = pair
+    store = open_store(behind(new.url, port(old), options="?connect_timeout=3"))
     engine = store.engine("test", 2)
     with closing(store.link("test")) as idle:
-        assert idle.run(ask(PORT)) == port(old)
-        with engine.connect() as connection, engine.connect():
+        set_for_all(new, "default_transaction_read_only", "on")
+        assert answered(lambda: idle.run(ask(PORT))) == port(old)
+        with answered(engine.connect) as connection, answered(engine.connect):
+            set_for_all(new, "default_transaction_read_only", "off")
             fault(old)
             with pytest.raises(Unreachable, match="another host"), store.outages(), connection.begin():
                 connection.exec_driver_sql(WRITE)
@@ -198,7 +203,7 @@ async def test_the_listener_follows_the_other_connections(pair):
 
 def test_a_slow_statement_stays_on_the_newest_primary(pair):
     old, new, _ = pair
-    with closing(open_store(behind(old.url, port(new))).link("test")) as link:
+    with closing(open_store(behind(old.url, port(new), options=PATIENT)).link("test")) as link:
         assert link.run(ask(f"{PORT} from pg_sleep(2)")) == port(new)
 
 
