@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import getpass
 import os
+import re
 import socket
 import sys
 from contextlib import contextmanager
@@ -19,7 +20,7 @@ from rota.cli.options import MAY_BE_EMPTY, flag
 from rota.cli.render import output
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import check_filled, check_storable, quoted
-from rota.sched.base.errors import RotaError
+from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.member.settings import Settings
 from typer.core import TyperGroup
 
@@ -133,8 +134,12 @@ def command(
             _refuse_empty(line, {name: value for name, value in values.items() if name not in free})
             context = copy_context()  # so that another command in this process does not inherit --json
             context.run(output.scripted.set, json)
-            context.run(deprecation.outlet.set, cache(output.complain))
-            context.run(function, **values)
+            context.run(deprecation.outlet.set, cache(lambda text: output.complain(_as_typed(text, line))))
+            try:
+                context.run(function, **values)
+            except UsageError as error:
+                error.args = (_as_typed(str(error), line),)
+                raise
 
         run.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
         run.__annotations__ = {each.name: each.annotation for each in parameters}  # Typer 0.29.5 prefers these
@@ -143,6 +148,21 @@ def command(
         return function
 
     return add
+
+
+def _as_typed(message: str, line: typer.Context) -> str:
+    """Names the option that the user typed, in a message that begins with the name of its argument or setting."""
+    for each in line.command.params:
+        name = each.name or ""
+        if each.param_type_name != "option" or not (value := line.params.get(name)):
+            continue
+        option = each.opts[0]
+        found = re.match(rf"(when\.|Retry )?({name}|ROTA_{name.upper()})(?= (is|has) )", message)
+        if found and (found[1] or option != f"--{name.replace('_', '-')}"):  # the user has never seen that name
+            return option + message[found.end() :]
+        if found or message.startswith((f"time zone {value!r}", f"cron expression {value!r}")):
+            return f"{message} (option {option})"
+    return message
 
 
 def _refuse_empty(line: typer.Context, values: Mapping[str, Any]) -> None:

@@ -68,7 +68,7 @@ def configure(level: str, *, as_json: bool = False) -> None:
         handler = _Stderr(sys.stderr)
         handler.setFormatter(JsonFormatter() if as_json else LineFormatter())
         logging.root.addHandler(handler)
-        logging.root.setLevel(level.upper())
+        logging.root.setLevel(level.strip().upper())
         logging.basicConfig = _basic_config
     for name in ("aio_pika", "aiormq", "alembic", "asyncio", "sqlalchemy"):
         if (library := logging.getLogger(name)).level == logging.NOTSET:
@@ -82,7 +82,7 @@ def configure_member(level: str, *, as_json: bool = False) -> None:
     configure(level, as_json=as_json)
     enable_own_loggers()
     if level.lower() != "info":
-        logging.getLogger("rota").setLevel(level.upper())
+        logging.getLogger("rota").setLevel(level.strip().upper())
 
 
 def _remove_own_handler() -> bool:

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import json
+import re
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.sched.base.arguments import MOST, check_filled
+from rota.sched.base.duration_syntax import is_bare
 from rota.sched.base.durations import instant, rfc3339, seconds
 from rota.sched.base.errors import UsageError
+from rota.sched.base.time_syntax import time_in_number
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+
+_AS_LISTED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d")
+"""A time as Rota's lists print it. They print UTC, without an offset."""
+_DATE = re.compile(r"([A-Za-z]{3},?\s)?\d+([-/.])\d+\2\d")
 
 MAY_BE_EMPTY = "may be empty"
 """Marks an option for which an empty value has a meaning of its own, or does no harm: `Annotated[text(...), MAY_BE_EMPTY]`."""
@@ -45,9 +52,25 @@ def moment(value: str | None, what: str) -> datetime | None:
     if value is None:
         return None
     check_filled(value, what)
-    if value[-1:] in "smhdw" or value.isdigit():
-        return datetime.now(UTC) - timedelta(seconds=seconds(value, what))
-    return instant(value, what)
+    written = value.strip()
+    if is_bare(written) and (meant := time_in_number(written) or _year(written)):
+        raise UsageError(f"{what} is {value!r}, which can be a time or an age: write '{meant}', or '{written}s'")
+    if _AS_LISTED.fullmatch(written):
+        return instant(f"{written}Z", what)
+    if _DATE.match(written):
+        from rota.sched.timing.zones import instant_in  # noqa: PLC0415 - keeps `rota --help` fast
+
+        return instant_in(value, what)
+    if written.lower() == "now":
+        return datetime.now(UTC)
+    if not re.match(r"(?i)[-p]?t?\.?\d", written):
+        raise UsageError(f"{what} is {value!r}: give an age such as '2h', a date, or RFC 3339 text")
+    return datetime.now(UTC) - timedelta(seconds=seconds(re.sub(r"(?i)\sago$", "", written), what))
+
+
+def _year(digits: str) -> str | None:
+    """The first day of the year that a number probably is."""
+    return f"{digits}-01-01" if re.fullmatch("20(?!00)[0-9]{2}", digits) else None
 
 
 def json_object(value: str | None) -> dict[str, Any] | None:

@@ -28,4 +28,4 @@ def schema(name: Annotated[str | None, typer.Argument(metavar="NAME", help="Prin
     from rota.sched.gateway import schemas  # noqa: PLC0415
 
     for each in schemas.NAMES if name is None else [name]:
-        output.report(schemas.schema(each), dumps(schemas.schema(each), indent=2))
+        output.report(schemas.schema(each), *dumps(schemas.schema(each), indent=2).splitlines())

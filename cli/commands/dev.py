@@ -175,7 +175,7 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
             else f"the console is at {address_of(place)}"
         )
         text_ = f"{_introduction(settings, app, store)}\n{console[0].upper()}{console[1:]}\n"
-        output.say(f"{settings.app} runs again" if os.environ.get(AGAIN) else text_)
+        output.say(*(f"{settings.app} runs again" if os.environ.get(AGAIN) else text_).split("\n"))
         members = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), worker)]
         if place is not None:
             members.append(asyncio.create_task(_serve_console(settings, place, stop)))

@@ -9,6 +9,7 @@ from rota.cli import common
 from rota.cli.commands.submit import DEFINITION, given
 from rota.cli.common import command
 from rota.cli.options import OF_JOBS, count, flag, keywords, text
+from rota.cli.text_files import ENCODING
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 
@@ -19,8 +20,9 @@ from rota.sched.base.errors import UsageError
     "rota preview '*/10 * * * *' --outage 1d --catchup-limit 20",
     "rota preview --batch crons.jsonl",
     options={
-        "after": text("Start after this time (RFC 3339). Default: now.", "T"),
+        "after": text("Start after this time (RFC 3339, or a date). Default: now.", "T"),
         "batch": text("Read expressions from a file of JSON lines with expr, tz and after. - is stdin.", "FILE"),
+        **ENCODING,
         **{name: DEFINITION[name] for name in ("tz", "dst_gap", "dst_overlap", "start", "end", "exclude", "max_runs")},
         "jitter": text("Also print the due times with this jitter. Needs --job.", "D"),
         "job": text("The full id of the job for --jitter.", "ID"),
@@ -31,6 +33,7 @@ from rota.sched.base.errors import UsageError
 )
 def preview(
     batch: str | None,
+    encoding: str | None,
     expr: Annotated[str | None, typer.Argument(metavar="EXPR", help="The cron expression.")] = None,
     count: Annotated[int, typer.Option(metavar="N", min=1, max=1000, help="The number of fires to print.")] = 5,
     **how: Any,
@@ -38,15 +41,21 @@ def preview(
     """Print the next fires of a cron expression.
 
     The times are local and in UTC, with a note if a clock change affects them. This command needs no store.
+
+    With --batch, options such as --tz and --after apply to each line that does not have a key of that name.
     """
-    from rota.cli.render.preview import answer_batch, show_schedule  # noqa: PLC0415
+    from rota.cli.render.preview import show_schedule  # noqa: PLC0415
+    from rota.cli.render.preview_batch import answer_batch  # noqa: PLC0415
 
     if (expr is None) == (batch is None):
         raise UsageError("give an expression, or --batch FILE: rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris")
+    options = {name: value for name, value in given(how).items() if value is not None}
     if batch is not None:
-        answer_batch(batch, count)
+        answer_batch(batch, count, encoding, **options)
+    elif encoding is not None:
+        raise UsageError("--encoding belongs to --batch: leave it out")
     else:
-        show_schedule(count, cron=expr, **{name: value for name, value in given(how).items() if value is not None})
+        show_schedule(count, cron=expr, **options)
 
 
 @command(

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 from contextlib import nullcontext
 from dataclasses import asdict
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -225,6 +223,8 @@ def _edited(done: Edited) -> Iterator[str]:
     options={
         "handler": text("Write APP.rota_command if several apps have this handler.", "HANDLER"),
         "queue": text("The queue. Default: the handler's.", "QUEUE"),
+        "tz": text("IANA time zone of lines without CRON_TZ. Default: UTC.", "ZONE"),
+        **text_files.ENCODING,
         "system": flag("--system", "Expect a user column, as in /etc/crontab and /etc/cron.d."),
         "dry_run": flag("--dry-run", "Change nothing, and print the result for each line."),
         **STORE,
@@ -236,7 +236,8 @@ def crontab(
     handler: str | None,
     queue: str | None,
     store: str | None,
-    tz: Annotated[str, typer.Option(metavar="ZONE", help="IANA time zone of lines without CRON_TZ.")] = "UTC",
+    tz: str | None,
+    encoding: str | None,
     prefix: Annotated[str, typer.Option(metavar="NAME", help="Prefix of the schedules' names.")] = "crontab",
     *,
     system: bool,
@@ -251,12 +252,8 @@ def crontab(
     """
     from rota.cli.commands.import_crontab import import_crontab  # noqa: PLC0415
 
-    try:
-        data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-    except OSError as error:
-        raise UsageError(f"crontab {file}: {error.strerror}") from None
-    lines = data.decode(errors="surrogateescape")
+    lines = "\n".join(text_files.lines(file, encoding, strict=False))
     how: dict[str, Any] = {"handler": handler or "rota_command", "queue": queue, "tz": tz, "system": system}
     with nullcontext() if dry_run else common.client(store) as client:
-        if not import_crontab(lines, client, prefix=prefix, **how):
+        if not import_crontab(lines, client, prefix=prefix, encoding=encoding, **how):
             raise typer.Exit(1)

@@ -1,7 +1,8 @@
 """Prints the output of commands: JSON for scripts, text and tables for people.
 
 Names, reasons and errors can contain text from anyone who may submit or cancel jobs. So all text passes through `shown`,
-`shown_line` or `json_line`, which keep it from controlling the terminal.
+`shown_line` or `json_line`, which keep it from controlling the terminal. Its further lines begin with `CONTINUED`, so that
+they cannot pose as Rota's own, such as a remedy.
 """
 
 from __future__ import annotations
@@ -33,8 +34,10 @@ scripted: ContextVar[bool] = ContextVar("scripted", default=False)
 NARROW = 20
 """The smallest width of a table's columns, except for the first."""
 
-# The last two ranges are embeddings, overrides and isolates, which change the order in which text is displayed.
-_CONTROLS = (*range(0x20), *range(0x7F, 0xA0), *range(0x202A, 0x202F), *range(0x2066, 0x206A))
+CONTINUED = "    | "
+
+# The last two ranges are separators of lines, and embeddings, overrides and isolates, which change the order of displayed text.
+_CONTROLS = (*range(0x20), *range(0x7F, 0xA0), *range(0x2028, 0x202F), *range(0x2066, 0x206A))
 _IN_JSON = {code: f"\\u{code:04x}" for code in _CONTROLS}
 # Each character becomes one character, so that columns stay aligned. Newline and tab stay the same.
 _FOR_PEOPLE = {
@@ -65,15 +68,19 @@ def emit(value: Any, stream: TextIO | None = None) -> None:
     (stream or sys.stdout).write(json_line(value) + "\n")
 
 
-def say(text: str) -> None:
-    """Prints a line for people."""
+def _as_line(text: str) -> str:
+    return shown(text.rstrip("\n")).replace("\n", f"\n{CONTINUED}") + "\n"
+
+
+def say(*lines: str) -> None:
+    """Prints lines for people."""
     if not scripted.get():
-        sys.stdout.write(shown(text) + "\n")
+        sys.stdout.write("".join(map(_as_line, lines)))
 
 
 def complain(text: str) -> None:
     """Prints a line to stderr."""
-    sys.stderr.write(f"rota: {shown(text)}\n")
+    sys.stderr.write(_as_line(f"rota: {text}"))
 
 
 def width() -> int:
@@ -114,7 +121,7 @@ def table(columns: Sequence[str], rows: Iterable[Sequence[object]], empty: str) 
         return
     from rich.table import Table  # noqa: PLC0415 - only for people
 
-    cells = [["" if cell is None else shown(str(cell)) for cell in row] for row in rows]
+    cells = [["" if cell is None else shown(str(cell)).replace("\n", " ") for cell in row] for row in rows]
     if not cells:
         say(empty)
         return
@@ -136,8 +143,8 @@ def _stacked(columns: Sequence[str], row: Sequence[str]) -> None:
     """Prints a row as several lines: the first cell, and below it the others with their titles. Wraps only long cells."""
     others = [f"{title} {cell}" for title, cell in zip(columns[1:], row[1:], strict=False) if cell]
     text = "   ".join(each.replace(" ", "\xa0") if len(each) < 2 * NARROW else each for each in others)
-    lines = wrap(text.replace("\n", " "), width(), initial_indent="  ", subsequent_indent="  ")
-    say("\n".join([row[0], *lines]).replace("\xa0", " "))
+    lines = wrap(text, width(), initial_indent="  ", subsequent_indent="  ")
+    say(*(line.replace("\xa0", " ") for line in [row[0], *lines]))
 
 
 def listing(rows: Sequence[Row], columns: Columns, empty: str) -> None:

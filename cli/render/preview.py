@@ -2,53 +2,22 @@
 
 from __future__ import annotations
 
-import json as jsonlib
-import sys
-from contextlib import nullcontext
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from rota.cli.render import output
-from rota.sched.base.durations import count_text, instant, rfc3339, seconds
-from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.durations import count_text, rfc3339, seconds
+from rota.sched.base.errors import UsageError
 from rota.sched.timing.advice import advice
 from rota.sched.timing.compare import clock_changes, outage
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import Fire, fires, jitter_of
-from rota.sched.timing.zones import zone, zone_source
+from rota.sched.timing.zones import instant_in, zone, zone_source
 
 if TYPE_CHECKING:
     from rota.sched.timing.compare import ClockChange
-
-
-def answer_batch(file: str, count: int) -> None:
-    """Prints the fires for each JSON line in a file. `-` is stdin."""
-    try:
-        with nullcontext(sys.stdin) if file == "-" else Path(file).open(encoding="utf-8", errors="replace") as lines:
-            for line in filter(str.strip, lines):
-                output.emit(answer(line, count))
-    except BrokenPipeError:
-        raise
-    except OSError as error:
-        raise UsageError(f"--batch {file}: {error.strerror}") from None
-
-
-def answer(line: str, count: int) -> dict[str, Any]:
-    """Returns the answer to a line of `--batch`: `{"fires": [...]}` or `{"error": "..."}`."""
-    try:
-        row = jsonlib.loads(line)
-        if not isinstance(row, dict) or row.get("expr") is None:
-            return {"error": f"no expr in {line.strip()!r:.200}"}
-        most = row.get("count", count)
-        if type(most) is not int or not 1 <= most <= 1000:
-            return {"error": f"count is {most!r}: give a whole number from 1 to 1000"}
-        found = fires(Schedule(cron=row["expr"], tz=row.get("tz") or "UTC"), _after(row.get("after")), most)
-    except (RotaError, ValueError) as error:
-        return {"error": str(error)}
-    return {"fires": [_second(fire.utc) for fire in found]}
 
 
 def show_schedule(
@@ -66,7 +35,8 @@ def show_schedule(
         raise UsageError("--jitter and --job belong together, because jitter depends on the job's id: give both")
     if jitter and not outage:
         policies["jitter"] = jitter
-    schedule, begin = Schedule(**policies), _after(after)
+    schedule = Schedule(**policies)
+    begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
     if outage is not None:
         _show_outage(schedule, begin, seconds(outage, "--outage"))
     elif around_dst:
@@ -144,11 +114,6 @@ def _show_outage(schedule: Schedule, until: datetime, length: float) -> None:
     value = {"since": _second(since), "until": _second(until), "due": count, "policies": policies}
     output.report(value, f"{due} in the outage from {value['since']} to {value['until']}")
     output.table(["POLICY", "RUNS", "FROM (UTC)", "TO (UTC)", "SKIPPED"], rows, "")
-
-
-def _after(text: str | None) -> datetime:
-    """Parses `--after`. The default is now."""
-    return datetime.now(UTC) if text is None else instant(text, "after")
 
 
 def _times(fire: Fire) -> tuple[str, str]:

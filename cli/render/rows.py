@@ -194,7 +194,7 @@ def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: b
         after = ", after its commit" if error.get("after_commit") else ""
         yield f"  attempt {error.get('attempt')}{after}: {error.get('type')}: {error.get('message')}"
         if trace and error is next(each for each in reversed(errors) if each.get("traceback")):
-            yield from (f"    {line}" for line in error["traceback"].splitlines())
+            yield from (f"{output.CONTINUED}{line}" for line in error["traceback"].splitlines())
 
 
 def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:

@@ -1,45 +1,69 @@
 """Parses and formats durations, instants, sizes and counts.
 
-A duration is a number of seconds, a `timedelta`, or text such as `90`, `90s`, `5m`, `26h` or `7d`. An instant is RFC 3339 text
-with an offset. Python, the command line and AMQP all use these functions, so they accept the same values.
+A duration is a number of seconds, a `timedelta`, or text (duration_syntax.py). time_syntax.py has the texts of instants. Python,
+the command line and AMQP all use these functions, so they accept the same values.
 """
 
 from __future__ import annotations
 
-import re
 from datetime import UTC, datetime, timedelta
 
 from rota.sched.base.arguments import quoted
+from rota.sched.base.deprecation import warn_user
+from rota.sched.base.duration_syntax import EXAMPLES, is_bare, read_duration
 from rota.sched.base.errors import UsageError
+from rota.sched.base.time_syntax import Written, read_time, time_in_number
 
 UNITS = {"": 1, "s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
-
-_TEXT = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([smhdw]?)", re.ASCII)
-_INSTANT = re.compile(r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:\d\d(\.\d{1,6})?)?([Zz]|[+-]\d\d:?\d\d)?", re.ASCII)
 
 
 def seconds(value: float | str | timedelta, what: str) -> float:
     """Returns a duration in seconds. Raises UsageError unless it is from zero to a hundred years.
 
+    Warns about text without a unit that is probably not meant as seconds.
+
     what: the name of the argument, for the message.
     """
-    number = _number(value)
-    if number is None:
-        raise UsageError(
-            f"{what} is {quoted(value)}: give seconds, a timedelta, or text such as '90s', '5m', '26h', '7d'"
-        )
+    try:
+        number = _number(value)
+    except ValueError as error:
+        raise UsageError(f"{what} is {quoted(value)}: {error}") from None
     if not 0 <= number <= 100 * 366 * UNITS["d"]:
         raise UsageError(f"{what} is {quoted(value)}: it must not be negative or longer than a hundred years")
+    if isinstance(value, str) and is_bare(value):
+        _doubt(value.strip(), what)
     return float(number)
 
 
-def _number(value: object) -> float | None:
+def delay_seconds(value: float | str | timedelta, what: str) -> float:
+    """As `seconds`, for the delay of a job. Also warns about a number that is probably a Unix time."""
+    found = seconds(value, what)
+    if isinstance(value, int | float) and 1.5e9 < value < 2.5e9:
+        _doubt(str(int(value)), what)
+    return found
+
+
+def _number(value: object) -> float:
     if isinstance(value, timedelta):
         return value.total_seconds()
     if isinstance(value, str):
-        found = _TEXT.fullmatch(value.strip())
-        return float(found[1]) * UNITS[found[2]] if found else None
-    return value if isinstance(value, int | float) and not isinstance(value, bool) else None
+        return read_duration(value)
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return value
+    raise ValueError(EXAMPLES)
+
+
+def _doubt(digits: str, what: str) -> None:
+    """Warns if a number looks like a time, or like milliseconds: whole thousands that are no usual number of hours or days."""
+    number = float(digits)
+    usual = any(number % UNITS[unit] == 0 and number <= most * UNITS[unit] for unit, most in (("h", 48), ("d", 366)))
+    if usual or number < 5000:
+        return
+    read = f"{what} is {digits}, which counts as seconds ({rough_text(number)})"
+    if number % 1000 == 0 and number < 1e9:
+        warn_user(f"{read}: write {digits}ms if you mean milliseconds, or else {digits}s")
+    elif meant := time_in_number(digits):
+        warn_user(f"{read}, but looks like the time {meant}: give a length of time, or write {digits}s")
 
 
 def duration_text(value: float) -> str:
@@ -75,26 +99,28 @@ def count_text(number: int, one: str, many: str = "") -> str:
 
 
 def instant(text: str, what: str) -> datetime:
-    """Parses RFC 3339 text into an aware UTC datetime. Raises UsageError if it has no offset."""
-    return utc(_read(text, what, "without an offset: add one, such as +01:00, or Z for UTC", offset=True), what)
+    """Parses a time with an offset into an aware UTC datetime. A date alone is the start of that day in UTC."""
+    found = written_time(text, what)
+    if found.time.tzinfo is None and not found.whole_day:
+        raise UsageError(f"{what} is {quoted(text)}, without an offset: add one, such as +01:00, or Z for UTC")
+    return utc(found.time if found.time.tzinfo else found.time.replace(tzinfo=UTC), what)
 
 
 def wall_time(text: str, what: str) -> datetime:
     """Parses text such as '2026-12-01T09:00' into a naive datetime. Raises UsageError if it has an offset."""
-    return _read(text, what, "which has an offset, but a zone is given as well: leave out one of them", offset=False)
+    found = written_time(text, what)
+    if found.time.tzinfo or found.zone:
+        why = "which has an offset, but a zone is given as well: leave out one of them"
+        raise UsageError(f"{what} is {quoted(text)}, {why}")
+    return found.time
 
 
-def _read(text: str, what: str, otherwise: str, *, offset: bool) -> datetime:
-    found = _INSTANT.fullmatch(text.strip()) if isinstance(text, str) else None
-    if found is None:
-        example = f"2026-12-01T09:00:00{'+01:00' if offset else ''}"
-        raise UsageError(f"{what} is {quoted(text)}, not RFC 3339 text: write it as '{example}'")
-    if (found[3] is not None) != offset:
-        raise UsageError(f"{what} is {quoted(text)}, {otherwise}")
+def written_time(text: str, what: str) -> Written:
+    """Parses a time with or without an offset. Raises UsageError if it is invalid."""
     try:
-        return datetime.fromisoformat(text.strip().upper())
-    except ValueError as error:
-        raise UsageError(f"{what} is {quoted(text)}, which is not a valid time: {error}") from error
+        return read_time(text if isinstance(text, str) else "")
+    except (ValueError, OverflowError) as error:
+        raise UsageError(f"{what} is {quoted(text)}, {error}") from None
 
 
 def utc(value: datetime, what: str) -> datetime:

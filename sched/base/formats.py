@@ -35,12 +35,14 @@ class Format(NamedTuple):
         return True
 
 
+_INSTANT = r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:[0-5]\d(\.\d{1,6})?)?([Zz]|[+-]\d\d:?\d\d)"
+"""Narrower than `instant`: a handler's argument has to arrive unchanged, also at a worker of an earlier release."""
 _DAYS = r"([0-2]?\d{1,6}Y)?(\d{1,6}W)?(\d{1,8}D)?"
 _HOURS = r"(\d{1,8}H)?(\d{1,8}M)?(\d{1,8}(\.\d{1,6})?S)?"
 
 FORMATS = {
     "date-time": Format(
-        "a time with its offset, such as '2026-12-01T09:00:00+01:00'", r"\S.*\S", lambda x: instant(x, "")
+        "a time with its offset, such as '2026-12-01T09:00:00+01:00'", _INSTANT, lambda x: instant(x, "")
     ),
     "date": Format("a date, such as '2026-12-01'", r"\d{4}-\d\d-\d\d", date.fromisoformat),
     "time": Format(

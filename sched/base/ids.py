@@ -21,6 +21,9 @@ PARTITIONS = 64
 """The number of partitions that jobs are split into. It cannot change during the life of a store."""
 
 NAME = re.compile(r"[A-Za-z0-9_-]{1,100}")
+_DATE = re.compile(r"\d{4}-\d\d-\d\d")
+_OWN_ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}(-[0-9a-f]{4}-[0-9a-f]{12})?")
+"""A job's id as Rota prints it, in full or short."""
 
 
 class RunKey(NamedTuple):
@@ -90,11 +93,25 @@ def id_range(text: str) -> IdRange | None:
 def split_run(text: str) -> tuple[str, str | None]:
     """Splits `JOB@T` into the job and its tick in canonical form. The tick is None if `text` names only a job.
 
-    Raises UsageError unless T is RFC 3339 text with an offset.
+    A key can contain `@`, too. So T has to begin with a date, unless JOB is an id. Raises UsageError unless T is a valid time.
     """
-    if not isinstance(text, str) or len(text) > 200 or not text.isprintable() or not text.strip():
+    check_target(text)
+    job, _, tick = text.rpartition("@")
+    if (not _DATE.match(tick) and not _OWN_ID.fullmatch(job)) or not job:
+        return text, None
+    return job, rfc3339(instant(tick, "the tick of a run"))
+
+
+def key_or_run(text: str) -> bool:
+    """Whether only the store can tell a key from a run, as for `report@2026-12-01`. After a job's id, `@` always marks a run."""
+    check_target(text)
+    job, _, tick = text.rpartition("@")
+    return bool(job and _DATE.match(tick) and not _OWN_ID.fullmatch(job))
+
+
+def check_target(text: str) -> None:
+    """Raises UsageError for a value that can be neither a job nor a run. A key has up to 200 characters of any kind."""
+    if not isinstance(text, str) or len(text) > 250 or not text.strip() or re.search("[\0\ud800-\udfff]", text):
         raise UsageError(
-            f"{quoted(text)} is not a job: give its id, the beginning of its id, its name, or JOB@SCHEDULED_FOR"
+            f"{quoted(text)} is not a job: give its id, the beginning of its id, its name, its key, or JOB@SCHEDULED_FOR"
         )
-    job, mark, tick = text.partition("@")
-    return (job, rfc3339(instant(tick, "the tick of a run"))) if mark else (job, None)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import count_text
-from rota.sched.base.ids import id_range, short
+from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.client.explain_live import of_run
 from rota.sched.client.explain_next import blocked, not_due
 from rota.sched.client.explain_past import dead, forgotten, past
@@ -74,7 +74,7 @@ def _urgency(reason: Reason) -> float:
 def _key_used(view: JobView, target: str) -> Iterator[Reason]:
     """Says that a key was used before, if the job was found by its key."""
     span, named = id_range(target), view.job and view.job["name"] == target
-    if named or "@" in target or (span and span.low <= view.id <= span.high):
+    if named or key_or_run(target) or split_run(target)[1] or (span and span.low <= view.id <= span.high):
         return
     days = count_text(KEY_SECONDS // 86_400, "day")
     text = f"{target} is the key of job {short(view.id)}, or the name of an ended schedule. For {days}, a submit with a used key returns the first job and stores no other, unless it sets on_conflict."

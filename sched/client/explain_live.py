@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING, assert_never
 
 from rota.sched.base.durations import count_text, rough_text
 from rota.sched.base.ids import short
+from rota.sched.base.shell import word
 from rota.sched.client.reasons import (
     Reason,
     missing_members,
@@ -114,7 +114,7 @@ def _limit(run: Row, cause: Row) -> Reason:
 def _more_room(run: Row, cause: Row) -> str:
     """The command that lets a run pass a limit."""
     limit, why, key = cause["limit"], cause["why"], cause.get("key")
-    of_key = f" --key={shlex.quote(key)}" if key is not None else ""
+    of_key = f" --key={word(key)}" if key is not None else ""
     if cause.get("paused") or why.startswith(("paused", "its breaker")):
         return f"rota limits resume {limit}{of_key if cause.get('paused') == 'key' else ''}"
     if why.startswith("the runs before it"):

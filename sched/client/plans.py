@@ -11,9 +11,10 @@ from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, Unreachable
-from rota.sched.base.ids import id_range, split_run
+from rota.sched.base.ids import id_range
 from rota.sched.client.explain import explain
 from rota.sched.client.show import showing
+from rota.sched.client.targets import naming
 from rota.sched.store.transaction import Query, Transaction
 from rota.sched.store.views import JobView
 
@@ -83,7 +84,7 @@ def on_connection(connection: object, plan: Plan[T]) -> Plan[T]:
 
 def explaining(store: Store, target: str) -> Plan[list[Reason]]:
     """Explains a job or run. A full id always gets an explanation, even if the store does not know it."""
-    job, tick = split_run(target)
+    job, tick = yield from naming(store, target)
     try:
         view = yield from showing(store, job, tick)
     except NotFound:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.ids import split_run
 from rota.sched.client import lists, plans
 from rota.sched.client.base import Base, listing, request
 from rota.sched.client.show import showing
+from rota.sched.client.targets import naming
 from rota.sched.client.wait import waiting
 
 if TYPE_CHECKING:
@@ -41,7 +41,8 @@ class ReadMethods(Base):
         Raises:
             NotFound: the job does not exist.
         """
-        return (yield from showing(self.store, *split_run(target)))
+        job, tick = yield from naming(self.store, target)
+        return (yield from showing(self.store, job, tick))
 
     @listing
     def jobs(

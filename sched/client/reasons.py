@@ -83,7 +83,8 @@ def run_id(run: Row) -> str:
 
 
 def job_name(job: Row) -> str:
-    return str(job["name"] or short(job["id"]))
+    """A job as the argument of a command, in which a name with a leading dash would be an option."""
+    return str(job["name"]) if job["name"] and not job["name"].startswith("-") else short(job["id"])
 
 
 def queue_of(name: str, status: StatusView) -> Row:

@@ -13,6 +13,8 @@ from rota.sched.base.arguments import check_callback, check_count, check_flags, 
 from rota.sched.base.durations import rfc3339, utc
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey, split_run
+from rota.sched.base.shell import argument
+from rota.sched.client.targets import naming
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.filters import RUN_FILTERS, RunKeywords, checked
@@ -75,25 +77,34 @@ def selecting(store: Store, names: Sequence[str | RunKey], which: Which, *, ever
     """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs."""
     check_supported(store, which)
     until = which.get("until")
-    if until is not None and names and not any(isinstance(name, RunKey) or split_run(name)[1] for name in names):
+    if until is not None and names and (yield from _only_jobs(store, names)):
         until, which = utc(until, "until"), {**which, "until": None}
     else:
         until = None
     return dead_filter((yield from named_runs(store, names, until)), everything=everything, **which)
 
 
+def _only_jobs(store: Store, names: Sequence[str | RunKey]) -> Plan[bool]:
+    for name in names:
+        if isinstance(name, RunKey) or (yield from naming(store, name))[1]:
+            return False
+    return True
+
+
 def named_runs(store: Store, names: Sequence[str | RunKey], until: datetime | None = None) -> Plan[list[RunKey]]:
     """Returns the named runs. The name of a job stands for all its runs that are dead, and have died by `until`."""
     runs: list[RunKey] = []
     for name in names:
-        job, tick = name if isinstance(name, RunKey) else split_run(name)
+        job, tick = name if isinstance(name, RunKey) else (yield from naming(store, name))
         if tick is not None:
             runs.append(RunKey(job, tick))
             continue
         page: Page = yield store.find("dead", Filter(job=job, until=until, limit=PORTION + 1))
         if not page.rows:
             when = "" if until is None else f" from before {rfc3339(until)}"
-            raise NotFound(f"job {job!r} has no dead runs{when}: `rota explain {job}` says what happened to it")
+            raise NotFound(
+                f"job {job!r} has no dead runs{when}: `rota explain {argument(job)}` says what happened to it"
+            )
         if len(page.rows) > PORTION:
             raise UsageError(
                 f"job {job!r} has more than {PORTION} dead runs: select them with filters, such as --handler"

@@ -12,9 +12,11 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import NotMigrated, ResultLost, RotaError, RunFailed, TimedOut, Unreachable, UsageError
-from rota.sched.base.ids import RunKey, short, split_run
+from rota.sched.base.ids import RunKey, check_target, short
+from rota.sched.base.shell import argument
 from rota.sched.client.plans import explaining
 from rota.sched.client.show import showing
+from rota.sched.client.targets import naming
 from rota.sched.model.job import JobRef
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
@@ -40,15 +42,18 @@ def waiting(
 ) -> Plan[Any]:
     """Returns the result of a run once it has ended. Raises as `Client.wait`."""
     name = target.id if isinstance(target, JobRef) else str(target) if isinstance(target, RunKey) else target
-    job, tick = split_run(name)
+    check_target(name)
     if handler is not None and not hasattr(handler, "returns"):
         raise UsageError(f"handler is {quoted(handler)}: give the function below @app.handler, or leave it out")
     end = math.inf if timeout is None else time.monotonic() + seconds(timeout, "timeout")
-    which, view, pause = None, JobView(job, None), FIRST
+    which, view, tick, pause = None, JobView(name, None), None, FIRST
     while True:
         outage = None
         ended: list[Row] = []
         try:
+            if which is None:
+                job, tick = yield from naming(store, name)
+                view = JobView(job, None)
             if which is None or (tick and view.job):  # a tick that is no run yet can be skipped within a series
                 view = yield from showing(store, view.id, tick, past=2)
                 which = _run_of(view, tick)
@@ -119,7 +124,7 @@ def _late(store: Store, name: str, timeout: Duration | None, *, succeeded: bool)
         return TimedOut(f"{name} has committed its transaction, but its handler has not returned after {waited}")
     try:
         (reason, *_) = yield from explaining(store, name)
-        why = f"{reason.text} `rota explain {name}` says more"
+        why = f"{reason.text} `rota explain {argument(name)}` says more"
     except RotaError as error:
         why = str(error)
     return TimedOut(f"{name} has not ended after {waited}: {why}")

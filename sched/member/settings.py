@@ -94,7 +94,7 @@ class Settings:
     history_keep: float = 14 * 86_400.0
     """Ended runs are deleted this long after the end of their day (UTC)."""
     log_level: str = "info"
-    """`debug`, `info`, `warning` or `error`."""
+    """`debug`, `info`, `warning` or `error`, in any letter case."""
     metrics: str = ""
     """Address at which a scheduler or worker serves metrics and its health, such as `127.0.0.1:9464`. Default: nowhere."""
     web: str = "127.0.0.1:7682"
@@ -127,8 +127,7 @@ class Settings:
         object.__setattr__(self, "queues", _queues(self.queues))
         object.__setattr__(self, "broker", _with_password(self.broker, self.broker_password))
         _check_namespace(self.namespace)
-        if self.log_level not in LEVELS:
-            raise UsageError(f"ROTA_LOG_LEVEL is {quoted(self.log_level)}: use one of {', '.join(LEVELS)}")
+        object.__setattr__(self, "log_level", _level(self.log_level))
         if not 0 < self.beat < self.lease / 2:
             raise UsageError(
                 f"ROTA_BEAT is {self.beat:g} s and ROTA_LEASE {self.lease:g} s: without two heartbeats in each lease, "
@@ -221,6 +220,14 @@ def _with_password(url: str, password: str) -> str:
     if not password:
         return url
     return re.sub(r"^(\w+://[^:/@]+)@", rf"\1:{quote(password, safe='', errors='replace')}@", url)
+
+
+def _level(value: object) -> str:
+    """Returns the name of a log level in lower case."""
+    name = str(value).strip().lower()
+    if name not in (*LEVELS, "warn"):
+        raise UsageError(f"ROTA_LOG_LEVEL is {quoted(value)}: use one of {', '.join(LEVELS)}")
+    return "warning" if name == "warn" else name
 
 
 def _variable(name: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Refused
+from rota.sched.base.shell import word
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -68,5 +69,5 @@ def forbidden(user: str, handler: str, queue: str, tenant: str | None) -> Refuse
     who = f"user {user!r}" if user else "a message without the property user_id"
     whose = f" for tenant {tenant}" if tenant else ""
     limits = f"--handler {handler}{f' --tenant {tenant}' if tenant else ''}"
-    remedy = f"an operator can allow it with `rota access allow {user or repr('*')} submit {limits}`"
+    remedy = f"an operator can allow it with `rota access allow {word(user or '*')} submit {limits}`"
     return Refused(f"{who} may not submit {handler} to queue {queue}{whose}: {remedy}")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self, TypedDict
 
 from rota.sched.base.errors import Conflict
+from rota.sched.base.shell import argument
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.timing.schedule import Once, Schedule, When
 
@@ -221,7 +222,9 @@ def repetition(
     if request not in {None, job.request} and known != job.id:  # with the same id, the job may have been updated since
         remedy = "use another key, or send the same handler, args, queue, tenant and time"
         if job.name is not None:
-            remedy = f"change that job with `rota update {job.name}`, cancel it first, or use another name"
+            remedy = (
+                f"change that job with `rota update {argument(job.name or '')}`, cancel it first, or use another name"
+            )
         return Conflict(f"{what} belongs to job {known}, which has another request: {remedy}")
     if cancelled is not None and isinstance(job.when, Schedule):
         return Conflict(

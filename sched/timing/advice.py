@@ -20,7 +20,7 @@ def advice(schedule: Schedule) -> list[str]:
         return []
     cron, fields = parse(schedule.cron), schedule.cron.split()
     surprises = [*_day_rule(cron, fields), *_steps(cron, fields)] if len(fields) > 1 else []  # none in @daily
-    return [*surprises, *_without_effect(schedule, cron)]
+    return [*surprises, *_without_effect(schedule, cron), *_reversed_sign(schedule.tz)]
 
 
 def _steps(cron: Cron, fields: list[str]) -> Iterator[str]:
@@ -72,3 +72,9 @@ def _without_effect(schedule: Schedule, cron: Cron) -> Iterator[str]:
     ]
     if given and not cron.fixed:
         yield f"{' and '.join(given)} has no effect: with a wildcard minute or hour, an expression follows elapsed time"
+
+
+def _reversed_sign(tz: str) -> Iterator[str]:
+    hours = tz.removeprefix("Etc/GMT")
+    if hours[:1] in {"+", "-"} and int(hours):
+        yield f"{tz} is UTC{-int(hours):+}, because the sign of such names is reversed"

@@ -32,6 +32,37 @@ _NTH = re.compile(rf"([0-7]|{_DAYS})#([1-5])|l([0-7]|{_DAYS})|([0-7]|{_DAYS})l",
 """Matches the n-th weekday of a month (`1#2`), and the last one (`5L`, `L5`)."""
 
 
+_LONG = re.compile(
+    r"(?<![a-z])(?:(?:sun|mon|tues|wednes|thurs|fri|satur)day|tues|thurs?|sept"
+    r"|january|february|march|april|june|july|august|september|october|november|december)(?![a-z])",
+    re.ASCII | re.IGNORECASE,
+)
+
+
+def short_names(expression: str) -> str:
+    """Cuts the names of days and months to three letters.
+
+    >>> short_names("0 9 * July Monday-FRIDAY")
+    '0 9 * Jul Mon-FRI'
+    """
+    return _LONG.sub(lambda name: name[0][:3], expression)
+
+
+def pick(name: str, part: str, chance: int) -> str:
+    """Turns one of cronie's random ranges, such as `6~15` or `~`, into a value. The same `chance` gives the same value."""
+    value = rf"\d{{1,2}}|{_NAMES[name]}" if name in _NAMES else r"\d{1,2}"
+    found = re.fullmatch(rf"({value})?~({value})?", part.lower(), re.ASCII)
+    if not found:
+        raise UsageError(f"{part!r} is not a random range in the {name}: write it as '1~5'")
+    first, last = _BOUNDS[name]
+    low = _number(name, found[1]) if found[1] else first
+    # Without an upper end, this picks a day that every month has.
+    high = _number(name, found[2]) if found[2] else max(low, 28) if name == "day of month" else last
+    if low > high:
+        raise UsageError(f"the random range {part!r} in the {name} descends: write the smaller value first")
+    return str(low + chance % (high - low + 1))
+
+
 class Field(NamedTuple):
     """The values of a field. Weekdays are numbered from 0 (Sunday) to 6.
 

@@ -12,11 +12,12 @@ from datetime import date, datetime, timedelta
 from typing import Any, Literal, TypedDict, Unpack, get_args
 
 from rota.sched.base.arguments import check_count, check_text, quoted
-from rota.sched.base.durations import instant, rfc3339, seconds, utc, wall_time
+from rota.sched.base.durations import delay_seconds, rfc3339, seconds, utc, wall_time
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.cron import parse
+from rota.sched.timing.fields import short_names
 from rota.sched.timing.policies import BUFFERS, MISFIRE, DstGap, DstOverlap, Overlap, misfires, warn_about
-from rota.sched.timing.zones import instant_of, zone
+from rota.sched.timing.zones import instant_in, instant_of, zone
 
 _LONGEST = 1_000
 """The longest expression or zone name, in characters."""
@@ -73,11 +74,13 @@ class Schedule:
                 object.__setattr__(self, name, seconds(value, name))
         check_text("" if self.cron is None else self.cron, "cron", _LONGEST)
         check_text(self.tz, "tz", _LONGEST)
+        # The store gets the exact spellings, which schedulers of every release can read.
+        object.__setattr__(self, "tz", zone(self.tz).key)
+        object.__setattr__(self, "cron", self.cron and short_names(self.cron))
         self._check_policies()
         self._check_numbers()
         self._check_bounds()
         object.__setattr__(self, "exclude", _dates(self.exclude))
-        zone(self.tz)
         if self.cron is not None:
             parse(self.cron)
         elif self.exclude:
@@ -101,8 +104,10 @@ class Schedule:
     def _check_bounds(self) -> None:
         for name in ("start", "end"):
             value = getattr(self, name)
-            if value is not None:
-                object.__setattr__(self, name, instant(value, name) if isinstance(value, str) else utc(value, name))
+            if isinstance(value, str):
+                object.__setattr__(self, name, instant_in(value, name, self.tz, last=name == "end"))
+            elif value is not None:
+                object.__setattr__(self, name, utc(value, name))
         if self.start is not None and self.end is not None and self.end < self.start:
             raise UsageError(f"end {rfc3339(self.end)} is before start {rfc3339(self.start)}: the job would never run")
 
@@ -204,9 +209,9 @@ def after(delay: float | str | timedelta) -> Once:
         client.submit(refresh.call(), after("5m"))
 
     Args:
-        delay: the time from the submit, in seconds, as a timedelta, or as text such as "90s", "5m", "26h" or "7d".
+        delay: the time from the submit, in seconds, as a timedelta, or as text such as "90s", "5 min", "1h30m" or "7d".
     """
-    return Once(after=seconds(delay, "after"))
+    return Once(after=delay_seconds(delay, "after"))
 
 
 def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> Schedule:
@@ -230,7 +235,7 @@ def cron(expression: str, *, tz: str = "UTC", **policies: Unpack[Policies]) -> S
             "wait" claims it when that run has ended, and `misfire` decides which ticks run then. "cancel_other" cancels the other
             run.
         jitter: delays each tick by up to this time, to spread the load. The delay of a tick is always the same.
-        start, end: the first and the last instant at which the job may run.
+        start, end: the first and the last instant at which the job may run. A date alone includes that whole day in `tz`.
         exclude: dates on which the job does not run, such as "2026-12-25".
         max_runs: ends the schedule after this number of runs.
         dst_gap: when a tick runs whose local time a clock change skips: right after the change ("run_after", the default), later
@@ -269,10 +274,10 @@ def when_from_json(value: dict[str, Any] | None) -> When:
         _only(value, {"at", "tz"})
         if "tz" in value:
             return at(wall_time(value["at"], "when.at"), tz=value["tz"])
-        return Once(at=instant(value["at"], "when.at"))
+        return Once(at=instant_in(value["at"], "when.at"))
     if "after" in value:
         _only(value, {"after"})
-        return Once(after=value["after"])
+        return Once() if value["after"] is None else after(value["after"])
     return _requested(value)
 
 

@@ -16,7 +16,9 @@ from operator import attrgetter
 from typing import NamedTuple
 from zoneinfo import ZoneInfo
 
+from rota.sched.base.durations import instant, written_time
 from rota.sched.base.errors import UsageError
+from rota.sched.timing.zone_hints import hint
 
 _STEP = timedelta(days=5)
 _LAST_YEAR = 9_998
@@ -47,21 +49,17 @@ def zone_names() -> frozenset[str]:
 
 @lru_cache(maxsize=1_024)
 def zone(name: str) -> ZoneInfo:
-    """Returns the zone with this exact IANA name. Raises UsageError if it does not exist, and suggests a similar name."""
-    if name not in zone_names():
-        raise UsageError(f"time zone {name!r} does not exist in tzdata {zone_source().version}{_suggestion(name)}")
-    with importlib.resources.files("tzdata").joinpath("zoneinfo", *name.split("/")).open("rb") as file:
-        return ZoneInfo.from_file(file, key=name)
+    """Returns the zone with this IANA name, in any letter case. Its `key` is the exact name.
 
-
-def _suggestion(name: str) -> str:
-    by_fold = {known.casefold(): known for known in sorted(zone_names())}
-    wanted = name.casefold().strip().replace(" ", "_")
-    city = [known for known in by_fold if wanted and known.rpartition("/")[2] == wanted.rpartition("/")[2]]
-    from difflib import get_close_matches  # noqa: PLC0415 - rarely needed
-
-    near = [wanted] if wanted in by_fold else city or get_close_matches(wanted, by_fold, n=1, cutoff=0.6)
-    return f": did you mean {by_fold[near[0]]!r}?" if near else ": use an IANA name such as 'Europe/Paris' or 'UTC'"
+    Raises UsageError if it does not exist, and suggests the zone that was meant.
+    """
+    wanted = name.strip().lower()
+    key = name if name in zone_names() else next((each for each in zone_names() if each.lower() == wanted), None)
+    if key is None:
+        source = f"tzdata {zone_source().version}"
+        raise UsageError(f"time zone {name!r} does not exist in {source}: {hint(name, zone_names())}")
+    with importlib.resources.files("tzdata").joinpath("zoneinfo", *key.split("/")).open("rb") as file:
+        return ZoneInfo.from_file(file, key=key)
 
 
 class Period(NamedTuple):
@@ -146,3 +144,21 @@ def instant_of(local: datetime, name: str) -> datetime:
     if first > last:
         return period(name, last).end
     return last if local.fold else first
+
+
+def instant_in(text: str, what: str, name: str = "UTC", *, last: bool = False) -> datetime:
+    """Parses a time with an offset or the name of a zone, or a date alone, which is the start of that day in the zone `name`.
+
+    last: a date alone is the end of that day.
+    """
+    found = written_time(text, what)
+    if found.whole_day and last:
+        return instant_of(found.time.replace(hour=23, minute=59, second=59, microsecond=999_999, fold=1), name)
+    if found.whole_day:
+        return instant_of(found.time, name)
+    if found.zone is None:
+        return instant(text, what)
+    try:
+        return instant_of(found.time, found.zone)
+    except UsageError as error:
+        raise UsageError(f"{what} is {text!r}: {error}") from None

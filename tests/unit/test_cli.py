@@ -13,7 +13,7 @@ from rota.cli.commands.redrive import _Report
 from rota.cli.logs import JsonFormatter, LineFormatter
 from rota.cli.main import app
 from rota.cli.render import output
-from rota.cli.render.preview import answer
+from rota.cli.render.preview_batch import answer
 from rota.cli.render.status import Rates
 from rota.cli.top.terminal import screen
 from rota.sched.base.durations import count_text

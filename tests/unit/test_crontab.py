@@ -1,9 +1,12 @@
 """Crontabs as they occur in practice: with variables, `%`, a user column, CRLF, or no final newline."""
 
 import json
+import os
+import subprocess
+import sys
 
 import pytest
-from rota.cli.commands.import_crontab import Entry, Remark, read_crontab
+from rota.cli.commands.crontab_lines import Entry, Remark, read_crontab
 from rota.cli.main import app
 from typer.testing import CliRunner
 
@@ -69,7 +72,7 @@ def test_blank_lines_and_comments_are_skipped():
         ("0 0 31 2 * x", "never fires"),
         ("0 0 * * *", "there is no command"),
         ("hello", "neither NAME=value nor five fields"),
-        ("0 0 * * * caf\udce9", "not UTF-8"),
+        ("0 0 * * * caf\udce9", "not valid UTF-8"),
     ],
 )
 def test_an_unusable_line_is_rejected_with_a_reason(line, reason):
@@ -89,3 +92,93 @@ def test_a_moved_line_keeps_its_name_and_a_duplicate_gets_a_number():
     assert names("# moved\n0 2 * * * b\n0 1 * * * a\n") == [two, one]
     assert names("0 1 * * * a\n0 1 * * * a\n") == [one, f"{one}-2"]
     assert names("0 1 * * * a\n") != names("X=1\n0 1 * * * a\n")
+
+
+def test_names_stay_the_same_between_releases():
+    assert the_entry("0 2 * * * root echo 'a\tb'%x%", system=True).digest() == "2b5245ef9a"
+
+
+@pytest.mark.parametrize(
+    ("line", "system", "expected"),
+    [
+        ("0 2 * * * -n true", False, ("0 2 * * *", "true", "")),
+        ("-0 2 * * * root -n true", True, ("0 2 * * *", "true", "")),
+        ("-@daily true", False, ("@daily", "true", "")),
+        ("0 2 * * * root echo 'a\tb'", True, ("0 2 * * *", "echo 'a\tb'", "")),
+        ("0 2 * JULY Monday 7z a", False, ("0 2 * JUL Mon", "7z a", "")),
+        ("0 2 * * * cat%Joe,%%bye%", False, ("0 2 * * *", "cat", "Joe,\n\nbye\n")),
+        (r"0 2 * * * echo \\%a", False, ("0 2 * * *", r"echo \\", "a\n")),
+        ("7~7 2 * * * true", False, ("7 2 * * *", "true", "")),
+    ],
+)
+def test_a_line_has_the_meaning_that_cron_gives_it(line, system, expected):
+    entry = the_entry(line, system=system)
+    assert (entry.schedule.cron, entry.command, entry.stdin) == expected
+
+
+def test_a_random_range_spreads_lines_and_is_the_same_at_each_import():
+    text = "".join(f"6~15 ~ ~ * * job{n}\n" for n in range(200))
+    assert read(text) == read(text)
+    assert {int(each.schedule.cron.split()[0]) for each in read(text)} == set(range(6, 16))
+
+
+@pytest.mark.parametrize(
+    ("line", "system", "reason"),
+    [
+        ("*/10 * * * * * true", False, "has 6 fields"),
+        ("0 0 2 * * MON-FRI root true", True, "has 6 fields"),
+        ("0 0 2 * * mon root true", True, "has 6 fields"),
+        ("0 0 2 * * ? 2030 true", False, "has 7 fields"),
+        ("17 * * * * root cd / && true", False, "give --system"),
+        ("17 * * * * /usr/bin/env true", True, "leave out --system"),
+        ("17 * * * * cd / && true", True, "leave out --system"),
+        ("15~6 * * * * true", False, "descends"),
+        ("RANDOM_DELAY=1h3", False, "a number of minutes"),
+    ],
+)
+def test_a_line_that_means_something_else_is_rejected(line, system, reason):
+    (remark,) = read(line, system=system)
+    assert remark.refused
+    assert reason in remark.why
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("no-such-user /bin/true", "may be a user"),
+        ("tar cf x-$(date +%F).tar .", "for a percent sign"),
+        ("echo \u201chi\u201d", "type it again"),
+        ("true \\", "join the lines"),
+    ],
+)
+def test_a_doubtful_command_gets_advice(command, expected):
+    assert expected in the_entry(f"@daily {command}").advice[0]
+    assert the_entry("@daily env /bin/true").advice == []
+
+
+@pytest.mark.parametrize(
+    ("host", "options", "advised"),
+    [
+        ("EST5EDT", [], True),
+        ("GMT0BST,M3.5.0,M10.5.0", [], True),
+        ("EST5EDT", ["--tz", "utc"], False),
+        ("UTC0", [], False),
+    ],
+)
+def test_a_host_outside_utc_gets_advice_unless_the_zone_is_given(host, options, advised):
+    words = [sys.executable, "-m", "rota.cli", "import", "crontab", "-", "--dry-run", *options]
+    done = subprocess.run(
+        words, input=b"0 2 * * * true", env=os.environ | {"TZ": host}, capture_output=True, check=True
+    )
+    assert (b"give --tz" in done.stdout) == advised
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"], ids=["lf", "crlf", "cr"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_saved_file_gives_the_same_schedules(end, encoding):
+    def imported(data):
+        return CliRunner().invoke(app, ["import", "crontab", "-", "--dry-run", "--tz", "UTC"], input=data).output
+
+    text = "# nightly\nCITY=Łódź\n0 2 * * * echo é\n@daily true\n"
+    assert imported(text.replace("\n", end).encode(encoding)) == imported(text.encode())
+    assert imported(text.encode()).count("would be imported") == 2

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError
-from rota.sched.base.ids import RunKey, check_name, short
+from rota.sched.base.ids import RunKey, check_name, key_or_run, short
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
 from rota.sched.model.declared_schedules import Memory, memories, memories_text, owner, stored_schedule
@@ -146,7 +146,8 @@ def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
         if result is None:
             raise (yield from store.no_such_queue(target))
         return result
-    name, tick_of_run = edits.split_target(target, change)
+    is_key = change.sender is None and key_or_run(target) and (yield from _has_key(store, target))
+    name, tick_of_run = (target, None) if is_key else edits.split_target(target, change)
     job_id = yield from find_job(store, name, change.sender)
     if isinstance(change, Cancel):
         return (yield from _cancel(store, job_id, tick_of_run, change))
@@ -154,6 +155,12 @@ def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
     if row is None:
         return (yield from _change_claimed(store, job_id, change))
     return (yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change))
+
+
+def _has_key(store: Changing, text: str) -> Steps[bool]:
+    with suppress(NotFound):
+        return bool((yield from find_job(store, text)))
+    return False
 
 
 def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:

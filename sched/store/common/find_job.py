@@ -33,15 +33,21 @@ class Finding(Protocol):
 def find_job(store: Finding, text: str, sender: Sender | None = None) -> Steps[str]:
     """The full id of the job that `text` identifies: an id, a unique prefix of one, a name or an idempotency key.
 
+    `key:KEY` finds a key that is also the name or the id of another job.
+
     Raises NotFound, or Refused if several jobs match. An AMQP user finds only jobs on which it has the required rights, and
     must give the full id or the name, because an ambiguous prefix would reveal other jobs.
     """
     ids = yield from store.jobs_named(text)
     span = id_range(text)
+    # A short key such as `0199` can begin an id by chance. With as many digits as Rota prints, the text is that id.
+    printed = span is not None and short(span.low) == short(span.high)
+    if not ids and sender is None and not printed:
+        ids = yield from store.jobs_with_key(text)
     if not ids and span and (sender is None or span.low == span.high):
         ids = yield from store.jobs_between(span)
-    if not ids and sender is None:
-        ids = yield from store.jobs_with_key(text)
+    if not ids and sender is None and (printed or text.startswith("key:")):
+        ids = yield from store.jobs_with_key(text.removeprefix("key:"))
     if not ids or not (sender is None or (yield from store.permitted(sender, ids[0]))):
         ways = "a full id or a name" if sender else "an id, the beginning of one, a name or a key"
         raise NotFound(f"there is no job {text!r}: give {ways}")

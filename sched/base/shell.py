@@ -1,0 +1,29 @@
+"""Quotes users' text for the commands that Rota suggests, so that people can paste them into a shell. Pure."""
+
+from __future__ import annotations
+
+import shlex
+
+
+def word(text: str) -> str:
+    r"""Returns a text as one word of a command, on one line.
+
+    >>> print(word("order-7"), word("order 7; ls"), word("two\nlines"))
+    order-7 'order 7; ls' $'two\x0alines'
+    """
+    if text.isprintable():
+        return shlex.quote(text)
+    escaped = (
+        each if each.isprintable() and each not in "'\\" else "".join(f"\\x{byte:02x}" for byte in _bytes(each))
+        for each in text
+    )
+    return f"$'{''.join(escaped)}'"
+
+
+def argument(text: str) -> str:
+    """As `word`, for an argument that no option follows. After `--`, a leading dash does not make it an option."""
+    return f"-- {word(text)}" if text.startswith("-") else word(text)
+
+
+def _bytes(character: str) -> bytes:
+    return character.encode(errors="replace")
