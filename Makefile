@@ -19,10 +19,10 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python tools setup upgrade up down demo chaos fuzz crossings quick test test-latest test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools setup upgrade up down demo chaos fuzz crossings quick test test-latest test-lowest test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 python:
 	@command -v $(PYTHON) >/dev/null \
@@ -69,6 +69,16 @@ test: setup ## run all tests with real servers (TESTS="options for pytest")
 test-latest: tools ## run all tests with the newest dependencies instead of the locked ones
 	@$(SERVICES) setup --latest
 	@$(SERVICES) run -- .rota/latest/bin/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
+
+test-lowest: python ## run all tests with the lowest versions that pyproject.toml allows
+	@$(SERVICES) setup --lowest
+	@$(SERVICES) run -- .rota/lowest/bin/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
+
+test-newest-postgres: setup ## run all tests with the newest PostgreSQL of conda-forge
+	@$(SERVICES) run --newest-postgres -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
+
+test-mysql: setup ## run the tests of MariaDB with MySQL 8.4 of conda-forge
+	@$(SERVICES) run --mysql -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup -k "mariadb or mysql" $(TESTS)
 
 test-rabbitmq4: setup ## run the tests that use the broker with RabbitMQ 4
 	@$(SERVICES) run --rabbitmq4 -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup tests/broker tests/integration tests/field $(TESTS)

@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """Install and run Postgres and RabbitMQ for demo, tests and bench. See docs/contributing/README.md.
 
-    services.py setup [--latest]                  create the virtual environment, install PostgreSQL and RabbitMQ
+    services.py setup [--latest|--lowest]         create the virtual environment, install PostgreSQL and RabbitMQ
     services.py tools                             create only the virtual environment
     services.py up [--json]                       start the servers in the background and print their URLs
     services.py down                              stop the servers
     services.py status [--json]                   list the running servers
     services.py run [--rabbitmq4] -- COMMAND...   run a command with the servers, and stop those it started
+    services.py run --newest-postgres|--mysql ... the same, with a new server from conda-forge
     services.py demo [embedded|servers]           run the demo, by default without servers
     services.py rabbitmq4 up|down                 start or stop a RabbitMQ 4.x node next to the system's older version
     services.py clean                             stop the servers and delete their data
@@ -21,10 +22,10 @@ import argparse
 import json
 import os
 import sys
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from servers import Services, foreground, install, signals, venv
+from servers import Services, foreground, install, signals, variants, venv
 from servers.errors import Missing, ServerError
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -33,6 +34,8 @@ ROOT = Path(__file__).resolve().parent.parent
 def setup(services: Services, options: argparse.Namespace) -> int:
     with services.locked():
         (venv.ensure_latest if options.latest else venv.ensure)(ROOT)
+        if options.lowest:
+            venv.ensure_lowest(ROOT)
         _install(services)
         with suppress(Missing):  # the tests that need jq report it
             install.jq_bin()
@@ -85,7 +88,12 @@ def status(services: Services, options: argparse.Namespace) -> int:
 
 def run(services: Services, options: argparse.Namespace) -> int:
     command = options.command[1:] if options.command[:1] == ["--"] else options.command
-    with services.use(rabbitmq4=options.rabbitmq4) as urls:
+    with ExitStack() as stack:
+        if options.newest_postgres:
+            stack.enter_context(variants.newest_postgres(services))
+        if options.mysql:
+            stack.enter_context(variants.mysql(services))
+        urls = stack.enter_context(services.use(rabbitmq4=options.rabbitmq4))
         return foreground.run(command, {**os.environ, **urls.environment()})
 
 
@@ -139,7 +147,11 @@ def _parser() -> argparse.ArgumentParser:
     verbs.choices["setup"].add_argument(
         "--latest", action="store_true", help="install the newest packages, in .rota/latest"
     )
-    verbs.choices["run"].add_argument("--rabbitmq4", action="store_true")
+    verbs.choices["setup"].add_argument(
+        "--lowest", action="store_true", help="also install the lowest versions, in .rota/lowest"
+    )
+    for server in ("--rabbitmq4", "--newest-postgres", "--mysql"):
+        verbs.choices["run"].add_argument(server, action="store_true")
     verbs.choices["run"].add_argument("command", nargs=argparse.REMAINDER)
     verbs.choices["demo"].add_argument("stack", nargs="?", help="embedded (the default) or servers")
     verbs.choices["rabbitmq4"].add_argument("verb", choices=("up", "down"))

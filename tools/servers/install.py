@@ -145,9 +145,14 @@ def debian(product: str, packages: list[str], setting: str) -> None:
         raise Missing(f"{product} is missing: `{command}` failed ({failure}): {remedy}")
 
 
+def forbidden_by_setting() -> str:
+    """Return the reason if the user forbids installing servers."""
+    return "ROTA_NO_INSTALL forbids installing it" if os.environ.get("ROTA_NO_INSTALL") else ""
+
+
 def _forbidden() -> str:
-    if os.environ.get("ROTA_NO_INSTALL"):
-        return "ROTA_NO_INSTALL forbids installing it"
+    if reason := forbidden_by_setting():
+        return reason
     if not shutil.which("apt-get"):
         return "this system has no apt-get"
     return "" if os.geteuid() == 0 else "only root can install it"

@@ -1,4 +1,4 @@
-"""A private MariaDB server, for tests and benchmarks of the SQL store."""
+"""A private MariaDB or MySQL server, for tests and benchmarks of the SQL store."""
 
 from __future__ import annotations
 
@@ -49,15 +49,23 @@ class MariaDB(Instance):
         # A server that starts deletes all temporary tables in its tmpdir, those of other servers too.
         return ["--no-defaults", f"--datadir={self.data}", f"--tmpdir={self.folder}", *root]
 
+    def _server(self) -> list[str]:
+        """Return the command that runs the server, without its address."""
+        return [str(mariadb_bin() / "mariadbd"), *self._options()]
+
+    def _initialize(self) -> list[str]:
+        """Return the command that fills an empty data folder."""
+        mariadb_bin()
+        return ["mariadb-install-db", *self._options(), "--auth-root-authentication-method=normal", "--skip-test-db"]
+
     def _make(self) -> None:
         if (self.data / "mysql").exists():
             return
-        mariadb_bin()
+        command = self._initialize()
         self.data.mkdir(parents=True, exist_ok=True)
-        command = ["mariadb-install-db", *self._options(), "--auth-root-authentication-method=normal"]
-        done = subprocess.run([*command, "--skip-test-db"], capture_output=True, text=True, check=False)
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise NotReady(f"mariadb-install-db failed in {self.data}: {done.stderr[-500:]}")
+            raise NotReady(f"{command[0]} failed in {self.data}: {done.stderr[-500:]}")
         (self.folder / "start.sql").write_text(f"create database if not exists {DATABASE};\n", encoding="ascii")
 
     def _launch(self, ports: dict[str, int]) -> dict[str, Any]:
@@ -69,7 +77,7 @@ class MariaDB(Instance):
             local,
             f"--init-file={self.folder}/start.sql",
         ]
-        command = [str(mariadb_bin() / "mariadbd"), *self._options(), *where]
+        command = [*self._server(), *where]
         return {"pid": process.spawn(command, os.environ, self.log), "ports": ports}
 
     def _answers(self) -> bool:
@@ -79,3 +87,24 @@ class MariaDB(Instance):
         ):
             return bool(link.recv(1))
         return False
+
+
+class MySQL(MariaDB):
+    """A MySQL server whose `mysqld` is in the folder `programs`."""
+
+    name = "MySQL"
+
+    def __init__(self, folder: Path, programs: Path) -> None:
+        super().__init__(folder)
+        self._programs = programs
+
+    @property
+    def url(self) -> str:
+        """The URL of the database `rota`."""
+        return super().url.replace("mariadb:", "mysql:", 1)
+
+    def _server(self) -> list[str]:
+        return [str(self._programs / "mysqld"), *self._options(), "--mysqlx=off", "--max-connections=500"]
+
+    def _initialize(self) -> list[str]:
+        return [*self._server(), "--initialize-insecure"]

@@ -102,6 +102,8 @@ class Services:
         for server in (self.postgres, self.rabbitmq):
             server.destroy()
         self.containers.remove()
+        for installed in self.folder.glob("conda/*"):  # it can be a link to /var/tmp
+            remove(installed)
         remove(self.folder)
 
     def status(self) -> dict[str, dict[str, object]]:

@@ -14,6 +14,8 @@ from servers.install import debian
 
 OLDEST = (3, 11)
 LOCK = "requirements-dev.txt"
+OWN_EXTRAS = ("test", "lint", "docs", "dev")
+"""The extras that only Rota's developers install."""
 PREVIOUS = "tests/requirements-previous.txt"
 """The packages that the previous release needs in other versions. They go into `.venv/previous`, for `tests/previous.py`."""
 
@@ -77,6 +79,40 @@ def ensure_latest(root: Path) -> None:
     folder = Path(root).absolute() / ".rota" / "latest"
     _install("Rota and the newest tools", folder, *newest, "-e", f"{root}[dev]")
     _add_tools(folder, root)
+
+
+def ensure_lowest(root: Path) -> None:
+    """Create `.rota/lowest` with the lowest versions that pyproject.toml allows users. Needs `.venv`. Raises `Missing`.
+
+    Their own dependencies and the test tools get the newest versions that fit, as they would for a user.
+    """
+    root = Path(root).absolute()
+    folder = root / ".rota" / "lowest"
+    if _up_to_date(folder, _wanted(root)):
+        return
+    _create(folder)
+    pins = folder / "pins.txt"
+    pins.write_text("\n".join(lowest_versions(root)), encoding="utf-8")
+    print("installing the lowest versions into lowest ...", file=sys.stderr, flush=True)
+    # pip would download dozens of releases to find test tools that fit. The TestClient of an old Starlette needs httpx.
+    uv = [str(root / ".venv" / "bin" / "uv"), "pip", "install", "-q", "--python", str(folder / "bin" / "python")]
+    if subprocess.run([*uv, "-r", str(pins), "-e", f"{root}[dev]", "httpx"], check=False).returncode:
+        raise Missing(
+            "cannot install the lowest versions (see above): raise the bounds that conflict in pyproject.toml"
+        )
+    _add_tools(folder, root)
+    _stamp(folder).write_text(_wanted(root), encoding="ascii")
+
+
+def lowest_versions(root: Path) -> list[str]:
+    """Return each requirement of Rota and of its extras for users, pinned to its lower bound."""
+    import tomllib  # noqa: PLC0415 - as above
+
+    project = tomllib.loads((root / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    extras = [
+        each for name, all_ in project["optional-dependencies"].items() if name not in OWN_EXTRAS for each in all_
+    ]
+    return sorted({re.sub(r">=([^,;]+)[^;]*", r"==\1", each) for each in (*project["dependencies"], *extras)})
 
 
 def ensure_tools(folder: Path, requirements: Path) -> None:
