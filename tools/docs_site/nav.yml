@@ -36,6 +36,7 @@ nav:
           - SECURITY.md
           - docs/guides/reading.md
           - docs/guides/history.md
+          - docs/guides/replication.md
           - docs/guides/coming-from.md
           - docs/guides/crontab.md
           - docs/guides/upgrading.md
