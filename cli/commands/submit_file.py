@@ -44,7 +44,7 @@ MOST_PROBLEMS = 10
 """The check stops after this many bad rows."""
 PROGRESS_SECONDS = 2
 _BATCH_BYTES = 4_000_000
-_DERIVED = "file:"
+_DERIVED = "rota.file:"
 """The beginning of the keys that Rota derives from rows."""
 _DAYS = KEY_SECONDS // 86_400
 
