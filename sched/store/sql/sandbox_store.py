@@ -101,7 +101,7 @@ def _is(value: object, *kinds: type) -> bool:
 
 def _is_none(value: object) -> bool:
     """Whether a value is surely no connection, nor a stand-in for one."""
-    return _is(value, str, int, dict, list, tuple) or type(value).__name__.endswith("Pool")
+    return type(value).__module__ == "builtins" or type(value).__name__.endswith("Pool")
 
 
 class _Pending:
