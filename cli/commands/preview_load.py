@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.commands.submit import DEFINITION, given
 from rota.cli.common import command
+from rota.cli.definition import DEFINITION, given
 from rota.cli.options import OF_JOBS, count, flag, keywords, text
 from rota.cli.text_files import ENCODING
 from rota.sched.base.durations import seconds

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from rota.sched.model.edits import Edited
     from rota.sched.model.job import JobRef
 
-__all__ = ["DEFINITION", "given"]  # `rota preview` takes the same options
 
 FILE = {
     "file": text("Submit a job for each row of this CSV or JSON Lines file. - is stdin.", "FILE"),
