@@ -264,6 +264,9 @@ def test_an_open_transaction_holds_up_no_other_job(place, client, on_conflict):
         house.run(store.compare(worker, held, (), [End(*run, "progress", result="{}") for run in held]))
         refused = house.run(store.settle([End(*run, "succeeded") for run in held]))
         assert refused.keys() <= {running.key}
+        for member in (worker, lost):
+            house.run(store.beat(member, {}))
+        house.recover(scheduler)  # the first sweep after a pause declares no member dead
         assert house.lose(scheduler, lost).requeued == 1
         house.keep_house()
         assert house.join("worker")
