@@ -10,7 +10,7 @@ import psycopg
 import pytest
 import sqlalchemy as sa
 from psycopg.conninfo import conninfo_to_dict
-from rota import Unreachable, UsageError
+from rota import Call, Client, Unreachable, UsageError, after
 from rota.sched.store import open_store
 from rota.sched.store.transaction import Query, transaction
 from servers import Postgres, process
@@ -199,6 +199,16 @@ async def test_the_listener_follows_the_other_connections(pair):
     listener.cancel()
     await asyncio.wait([listener])
     await link.close()
+
+
+def test_a_job_that_only_the_new_primary_has_is_found(pair):
+    old, new, _ = pair
+    for server in (old, new):
+        open_store(server.url).migrate()
+    with Client.open(behind(new.url, port(old), options=PATIENT)) as stale, Client.open(new.url) as fresh:
+        job = fresh.submit(Call("send", {}, "mail"), after(3600))
+        stale.cancel(job.id)
+    assert rows(new.url, "select count(*) from rota.job") == [(0,)]
 
 
 def test_a_slow_statement_stays_on_the_newest_primary(pair):

@@ -32,6 +32,7 @@ nav:
           - docs/guides/dead-runs.md
           - docs/guides/stores.md
           - docs/guides/broker.md
+          - docs/guides/failover.md
           - docs/guides/permissions.md
           - SECURITY.md
           - docs/guides/reading.md

@@ -97,6 +97,11 @@ class Hosts:
             self._surveyor = surveyor = threading.Thread(target=self._survey, name="survey of hosts", daemon=True)
             surveyor.start()
 
+    def survey(self) -> None:
+        """Tries all hosts now, and waits for the result."""
+        if self._follows:
+            self._survey()
+
     def _dial(
         self, kind: type[Connection | AsyncConnection], host: int, purpose: str, deadline: float, **options: Any
     ) -> Work[Any]:

@@ -24,7 +24,7 @@ import psycopg
 from psycopg import errors, generators
 from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
-from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.base.errors import NotFound, NotMigrated, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.postgres.connections.loaders import own_adapters
 from rota.sched.store.postgres.connections.session import BACKEND, Session
 from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, SilenceError
@@ -151,13 +151,25 @@ class _Link:
                     continue
                 yield from (self._drop() if isinstance(error, _LOST) else self._rollback())
                 raise translate(error, sent=True) from error
-            except Exception:
+            except Exception as error:
                 yield from self._rollback()
+                if isinstance(error, NotFound) and tries == 1 and (yield from self._was_deposed()):
+                    continue
                 raise
             except BaseException:  # cancelled or interrupted: a statement may still be running on the connection
                 yield from self._drop()
                 raise
         raise AssertionError("unreachable")
+
+    def _was_deposed(self) -> Work[bool]:
+        """Whether the answer came from a former primary. It answers reads at once, but lacks everything since the promotion."""
+        if not self._hosts.several or not self._kept:
+            return False
+        if self._kind is AsyncConnection:
+            yield asyncio.to_thread(self._hosts.survey)
+        else:
+            self._hosts.survey()
+        return bool(self._connection.left)
 
     def _once(self, txn: Transaction[T], deadline: float) -> Work[T]:
         kept = self._kept
