@@ -10,8 +10,8 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
-from datetime import datetime
-from decimal import Decimal
+from datetime import UTC, datetime
+from decimal import MAX_PREC, Context, Decimal
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
@@ -20,7 +20,7 @@ from rota.sched.timing.schedule import when_from_json
 from rota.sched.timing.zones import zone
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Collection, Iterator, Mapping
 
 MARKS = {"point": ".", "comma": ","}
 ORDERS = ("dmy", "mdy")
@@ -28,6 +28,7 @@ _TRUTHS = {
     **dict.fromkeys(("true", "t", "yes", "y", "1", "wahr", "vrai", "verdadero", "vero", "waar"), True),
     **dict.fromkeys(("false", "f", "no", "n", "0", "falsch", "faux", "falso", "onwaar"), False),
 }
+_EXACT = Context(prec=MAX_PREC)
 _LITERAL = re.compile(r'="([^"]*)"')
 """Exports write text like this, so that a spreadsheet keeps its zeros."""
 _ERROR = re.compile(r"#(N/A|NV|(REF|VALUE|DIV/0|NUM|NULL|SPILL|WERT|BEZUG)!|NAME\?|#{4,})")
@@ -168,6 +169,8 @@ class Cells:
                 raise UsageError("can be two dates: give --dates dmy if the day comes first, or --dates mdy")
             month_first = self._order == "mdy" if self._order else second > 12 and mark != "."
             month, day = (first, second) if month_first else (second, first)
+        if clock and (int(year), int(month)) == (1899, 12) and int(day) >= 30:
+            raise UsageError("is a spreadsheet's time without a date: enter the date, too")
         return f"{year}-{month:0>2}-{day:0>2}" + (f"T{_clock(clock)}" if clock else "")
 
 
@@ -201,6 +204,25 @@ def _with_offset(moment: str, tz: str | None) -> str:
         raise UsageError("has no offset: add one, or give the time zone with --tz")
     once: Any = when_from_json({"at": moment, "tz": tz})
     return str(once.at.astimezone(zone(tz)).isoformat())
+
+
+def formats_of(schema: Mapping[str, Any]) -> set[str]:
+    """The formats that the text of an argument can have. None count if it can be any text."""
+    branches = list(_branches(schema))
+    return set() if any(map(_takes_text, branches)) else {each["format"] for each in branches if "format" in each}
+
+
+def canonical(value: Any, formats: Collection[str]) -> Any:
+    """Returns the same JSON for each spelling of a number or an instant."""
+    if type(value) is float and value.is_integer():
+        return int(value)
+    if formats and type(value) in {str, int, float}:
+        with suppress(ArithmeticError, ValueError):
+            if "decimal" in formats:
+                return str(Decimal(str(value)).normalize(_EXACT))
+            if "date-time" in formats and (moment := datetime.fromisoformat(str(value))).tzinfo:
+                return moment.astimezone(UTC).isoformat()
+    return value
 
 
 def _branches(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:

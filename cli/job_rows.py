@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 SEPARATORS = ",;\t|"
 HEAD = 50
 """The header has to be among this many first lines."""
+_RULE = re.compile(r"[-+|: ]*---[-+|: ]*")
 _TOTAL = re.compile(r"((grand |sub)?totals?|sum|summe|gesamt):?", re.IGNORECASE)
 
 
@@ -104,16 +105,22 @@ class Rows:
         padded = any(name != name.strip() for name in header[1:]) or f"{self.separator} " in head[start]
         header = [name.strip() for name in header]
         columns = self._columns(header)
-        lines = chain(head[start + 1 :], self._lines)
+        if any(_RULE.fullmatch(line.strip()) for line in head[start + 1 : start + 2]):
+            raise UsageError(
+                f"{self.name} is a drawn table, with a line below its header: save it as CSV, as `psql --csv` does"
+            )
+        lines = _Remembering(chain(head[start + 1 :], self._lines))
         number = start + 1
         try:
             for cells in csv.reader(lines, delimiter=self.separator, skipinitialspace=padded, strict=True):
                 number += 1
-                bare = [cell.strip() for cell in cells]
+                bare, written = [cell.strip() for cell in cells], lines.take()
+                if padded:  # spaces around a cell only align it, but those inside quotes are text
+                    cells[:] = (cell if _in_quotes(cell, written) else cell.strip() for cell in cells)
                 if not any(bare) or (bare == header and len(columns) > 1):  # joined files repeat their header
                     continue
                 problem = self._misfit(bare, header, columns)
-                values = {} if problem else {name: Cell((bare if padded else cells)[n]) for n, name in columns.items()}
+                values = {} if problem else {name: Cell(cells[n]) for n, name in columns.items()}
                 yield Row(number, values, problem)
         except csv.Error as error:
             yield Row(number + 1, {}, f'it is not valid CSV ({error}): close each quote, and write " in a cell as ""')
@@ -155,6 +162,27 @@ class Rows:
         if _TOTAL.fullmatch(cells[0]) and not all(cells):
             return f'it looks like a row of totals: delete the row, or write ="{cells[0]}" if you mean this text'
         return None
+
+
+class _Remembering:
+    """Passes lines on, and keeps those of the current row. `csv` does not tell which cells had quotes."""
+
+    def __init__(self, lines: Iterator[str]) -> None:
+        self._lines = lines
+        self._row: list[str] = []
+
+    def __iter__(self) -> Iterator[str]:
+        for line in self._lines:
+            self._row.append(line)
+            yield line
+
+    def take(self) -> list[str]:
+        row, self._row = self._row, []
+        return row
+
+
+def _in_quotes(cell: str, written: Sequence[str]) -> bool:
+    return '"' + cell.replace('"', '""') + '"' in "".join(written)
 
 
 def _split(line: str, separator: str) -> list[str]:

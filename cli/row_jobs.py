@@ -7,7 +7,7 @@ import shlex
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.cli.cells import is_local
+from rota.cli.cells import canonical, formats_of, is_local
 from rota.cli.definition import DEFINITION, KINDS, advise_queue, defined
 from rota.cli.job_rows import Cell, folded
 from rota.cli.render import output
@@ -61,6 +61,7 @@ class RowJobs:
         self._shared = {name: value for name, value in shared.items() if value}
         self._cells = cells
         self._layout = lru_cache(1000)(self._find_layout)
+        self._formats = cache(self._find_formats)
         self._defined = lru_cache(1000)(self._define)
         self._warn = cache(output.complain)
         self._advise_queue = lru_cache(1000)(lambda queue: advise_queue(queue, known))
@@ -71,8 +72,8 @@ class RowJobs:
         arguments = [name for handler in self._handlers for name in handler.schema.get("properties", ())]
         return [*arguments, *OPTIONS, *(f"args.{name}" for name in arguments), *(f"job.{name}" for name in OPTIONS)]
 
-    def job(self, row: Mapping[str, Any]) -> tuple[NewJob, bool]:
-        """Returns the job of a row, and whether the row has its own time. Raises UsageError, NotFound or Refused."""
+    def job(self, row: Mapping[str, Any]) -> tuple[NewJob, object]:
+        """Returns the job of a row, and the content by which a second try knows the row. Raises UsageError, NotFound or Refused."""
         name = self._handler(row)
         layout = self._layout(name, tuple(row))
         own = {
@@ -88,7 +89,20 @@ class RowJobs:
         self._advise_queue(options.get("queue"))
         handler = self._known[name]
         rest = {option: options[option] for option in ("key", "name", "queue", "tenant", "meta") if option in options}
-        return new_job(Call(handler.name, args, handler.queue), when, **rest, **policy), timed
+        job = new_job(Call(handler.name, args, handler.queue), when, **rest, **policy)
+        # The command's time, zone and policy are left out: a second try with `--at "$(date ...)"` or another `--tz` has the same keys.
+        time = {"tz": "UTC"} | {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
+        own_time = self._defined(json.dumps(time))[0].to_json() if timed else None
+        return job, [job.handler, self._values(name, args), job.tenant, own_time]
+
+    def _values(self, handler: str, args: Mapping[str, Any]) -> dict[str, Any]:
+        """The arguments in one spelling, because a spreadsheet saves 19.90 as 19.9."""
+        formats = self._formats(handler)
+        return {name: canonical(value, formats.get(name, ())) for name, value in args.items() if value is not None}
+
+    def _find_formats(self, handler: str) -> dict[str, set[str]]:
+        arguments = linked(self._known[handler].schema).get("properties", {})
+        return {name: formats_of(schema) for name, schema in arguments.items() if isinstance(schema, dict)}
 
     def _handler(self, row: Mapping[str, Any]) -> str:
         given = self._shared.get("handler")

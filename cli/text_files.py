@@ -45,6 +45,7 @@ _NO_TEXT = (
     (b"{\\rtf", "rich text: save it as plain text"),
     (b"%PDF-", "a PDF document: give a plain text file"),
 )
+_CODE_PAGES = ("cp125", "cp437", "cp85", "iso8859", "mac-", "koi8")
 _UNDECODED = re.compile("[\0\udc00-\udcff]")
 
 
@@ -111,10 +112,21 @@ def _decoded(source: IO[bytes], name: str, encoding: str | None) -> Iterator[str
     for start, kind in _NO_TEXT:
         if head.startswith(start):
             raise UsageError(f"{name} is {kind}")
-    decoder = codecs.getincrementaldecoder(_encoding(head, encoding))("rota.escape")
+    codec = _encoding(head, encoding)
+    decoder, unsure = codecs.getincrementaldecoder(codec)("rota.escape"), codec.startswith(_CODE_PAGES)
     for block in chain([head], iter(lambda: read(_BLOCK), b"") if head else ()):
+        if unsure and not block.isascii():
+            unsure = False
+            _refuse_utf8(block, name, encoding)
         yield decoder.decode(block)
     yield decoder.decode(b"", final=True)
+
+
+def _refuse_utf8(block: bytes, name: str, encoding: str | None) -> None:
+    """Text in a code page is next to never valid UTF-8. The ends of a block may cut a character."""
+    text = block.decode(errors="replace").strip("\ufffd")
+    if "\ufffd" not in text and (found := re.search(r"\w{0,12}[^\0-\x7f]\w{0,12}", text)):
+        raise UsageError(f"{name} is UTF-8, and --encoding {encoding} would garble {found[0]!r}: leave --encoding out")
 
 
 def _encoding(head: bytes, given: str | None) -> str:

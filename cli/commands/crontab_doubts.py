@@ -67,6 +67,8 @@ def of_command(command: str, *, has_input: bool, system: bool) -> Iterator[str]:
         yield f"the command begins with {first!r}, which may be a user: {remedy}"
     if has_input and (command.endswith("+") or command.count('"') % 2 or command.count("'") % 2):
         yield r"as in cron, the command ends at its first %, and the rest is its input: write \% for a percent sign"
+    if "\\\\" in command:
+        yield r"as in cronie, the shell gets both backslashes of \\, but Debian's cron passes on only one: check the command"
     if command.endswith("\\") and not command.endswith("\\\\"):
         yield "the command ends with a backslash, but a crontab cannot continue a line: join the lines"
     if found := re.search("[\u2018\u2019\u201c\u201d\xa0]|(?<= )[\u2013\u2014](?=\\w)", command):

@@ -15,6 +15,8 @@ from rota.sched.timing.advice import advice
 from rota.sched.timing.zones import zone
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rota.sched.client.client import Client
     from rota.sched.model.names import HandlerRow
 
@@ -30,6 +32,7 @@ def import_crontab(
     zone(how.get("tz") or "UTC")
     target = _handler(client, handler) if client else None
     names: Counter[str] = Counter()
+    commands: dict[str, Entry] = {}
     good = True
     for each in read_crontab(text, **how):
         if isinstance(each, Remark):
@@ -37,12 +40,27 @@ def import_crontab(
         else:
             name = f"{prefix}-{each.digest()}"
             names[name] += 1  # a line that occurs twice makes two schedules
-            row = _import(client, target, queue, each, f"{name}-{names[name]}" if names[name] > 1 else name)
+            name = f"{name}-{names[name]}" if names[name] > 1 else name
+            commands[name] = each
+            row = _import(client, target, queue, each, name)
         _print(row)
         good = good and "error" not in row
+    if client and target:
+        _name_leftovers(client, target, prefix, commands)
     if good and not names:
         output.complain("the crontab has no line with a schedule")
     return good
+
+
+def _name_leftovers(client: Client, handler: HandlerRow, prefix: str, imported: Mapping[str, Entry]) -> None:
+    """Names the schedules from other imports that run the command of a line. Any change of a line, its zone or a variable leaves one."""
+    lines = {entry.command: entry.line for entry in imported.values()}
+    for row in client.schedules(handler=handler.name):
+        name, line = row["name"] or "", lines.get(str(row["args"].get("command")))
+        if line and name.startswith(f"{prefix}-") and name not in imported:
+            output.complain(
+                f"line {line}: schedule {name} from another import runs this command, too. If this line replaces it: rota cancel {name}"
+            )
 
 
 def _handler(client: Client, name: str) -> HandlerRow:

@@ -160,7 +160,7 @@ class _Spool:
         self.twin = ""
         """The first of them, in words."""
 
-    def add(self, number: int, job: NewJob, timed: bool) -> None:  # noqa: FBT001 - as `RowJobs.job` returns it
+    def add(self, number: int, job: NewJob, content: object) -> None:
         """Raises UsageError if an earlier row has the same key or name, but another job."""
         if job.key or job.name:
             what = f"key {job.key!r}" if job.key else f"name {job.name!r}"
@@ -168,8 +168,7 @@ class _Spool:
             if request != job.request[:16]:
                 raise UsageError(f"row {first} has the same {what}, but another job: change one of them")
         else:
-            # The command's time and policy are left out: a second try with `--at "$(date ...)"` has the same keys.
-            digest = _digest(self._name, job.handler, job.args, job.tenant, timed and job.when.to_json())
+            digest = _digest(self._name, content)
             first, _, times = self._note(digest, number, "")
             if times > 1:
                 self.twins += 1

@@ -21,7 +21,7 @@ OPTIONS = ("tz", "after", "start", "end", "exclude", "max_runs", "dst_gap", "dst
 """The options that apply to a batch. A line can have a key of the same name, which wins."""
 _KEYS = ("expr", "count", *OPTIONS)
 _MEANT = {
-    **dict.fromkeys(("timezone", "zone", "offset", "utcoffset"), "tz"),
+    **dict.fromkeys(("timezone", "zone", "offset", "utcoffset", "crontz"), "tz"),
     **dict.fromkeys(("cron", "expression", "cronexpression", "cronexpr", "schedule"), "expr"),
     **dict.fromkeys(("from", "since", "starttime", "startafter"), "after"),
     **dict.fromkeys(("n", "limit"), "count"),

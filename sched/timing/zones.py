@@ -133,6 +133,8 @@ def instant_of(local: datetime, name: str) -> datetime:
 
     Raises UsageError for an aware datetime or an unknown zone.
     """
+    if isinstance(local, str):
+        raise UsageError(f"the time {local!r} is text: give a datetime, such as datetime.fromisoformat(TEXT)")
     if not isinstance(local, datetime) or local.tzinfo is not None:
         raise UsageError(
             f"{local!r} is given with the time zone {name!r}: give a naive datetime, or leave out the zone"

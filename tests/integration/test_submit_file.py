@@ -230,3 +230,58 @@ def test_meta_reaches_the_job(shop, words):
     CliRunner().invoke(command_line, [*line, '{"request": "r-1"}'], input="invoice_id\n1\n")
     with psycopg.connect(shop.url) as database:
         assert database.execute("select policy -> 'meta' from rota.job").fetchall() == [({"request": "r-1"},)]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "words"),
+    [
+        ("price\n19.90", "price\n19.9", []),
+        ("number\n2.0", '{"number": 2}', []),
+        ("moment\n2030-01-01T09:00:00Z", '{"moment": "2030-01-01T10:00:00+01:00"}', []),
+        ("whole,day\n1,", '{"whole": 1, "day": null}', []),
+        ("whole,cron\n1,0 9 * * *", "whole,cron\n1,0 9 * * *", ["--tz", "Europe/Paris"]),
+    ],
+    ids=["decimal", "float", "instant", "null", "zone"],
+)
+def test_another_spelling_or_zone_makes_no_second_job(shop, first, second, words):
+    assert shop.submit(first, "typed").stdout == "stored 1 job\n"
+    assert shop.submit(second, "typed", *words).stdout.startswith("stored 0 jobs, 1 already stored")
+    assert len(shop.jobs()) == 1
+
+
+def test_text_that_only_looks_like_the_same_number_is_another_job(shop):
+    for text in ("19.90", "19.9"):
+        assert shop.submit(f"key\n{text}", "typed").stdout == "stored 1 job\n"
+
+
+def test_quotes_keep_their_spaces_in_a_padded_file(shop):
+    shop.submit('invoice_id, customer\n1, "  x "\n2,  y  \n', "bill")
+    assert [args["customer"] for args in shop.args()] == ["  x ", "y"]
+
+
+@pytest.mark.parametrize(
+    ("data", "words", "remedy"),
+    [
+        (" key \n-------\n a@x\n(1 row)\n", [], "psql --csv"),
+        ("key\nCafé\n", ["--encoding", "cp1252"], "would garble 'Café': leave --encoding out"),
+        ("key,at\na,1899-12-30 09:00\n", ["--tz", "UTC"], "time without a date"),
+    ],
+    ids=["psql", "utf-8", "no date"],
+)
+def test_what_would_be_misread_is_refused(shop, data, words, remedy):
+    done = shop.submit(data.encode(), "typed", *words)
+    assert (done.exit_code, shop.jobs()) == (2, [])
+    assert remedy in " ".join(f"{done.stderr} {done.exception}".split())
+
+
+def test_an_import_names_the_schedule_that_a_changed_variable_leaves_behind(shop):
+    row = HandlerRow("rota_command", "shop", "shop", {"type": "object"})
+    shop.client.run(shop.client.store.announce([row], ["shop"]))
+
+    def imported(path):
+        text, env = f"PATH={path}\n0 3 1 1 * backup\n", {"ROTA_STORE": shop.url}
+        return CliRunner().invoke(command_line, ["import", "crontab", "-", "--tz", "UTC"], input=text, env=env).stderr
+
+    assert imported("/bin") == imported("/bin") == ""
+    (old,) = shop.jobs()
+    assert f"rota cancel {old['name']}" in imported("/usr/bin")

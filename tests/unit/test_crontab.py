@@ -182,3 +182,9 @@ def test_a_saved_file_gives_the_same_schedules(end, encoding):
     text = "# nightly\nCITY=Łódź\n0 2 * * * echo é\n@daily true\n"
     assert imported(text.replace("\n", end).encode(encoding)) == imported(text.encode())
     assert imported(text.encode()).count("would be imported") == 2
+
+
+def test_two_backslashes_get_advice_because_the_crons_differ():
+    entry = the_entry(r"0 2 * * * printf 'a\\b'")
+    assert entry.command == r"printf 'a\\b'"
+    assert "Debian's cron passes on only one" in entry.advice[0]

@@ -17,6 +17,8 @@ from rota.sched.store import open_store
         ("sslmode=verify-full&ssl=true", {"sslmode": "verify-full"}),
         ("sslMode=VERIFY_CA&ssl_ca=%2Fca.pem", {"sslmode": "verify-ca", "sslrootcert": "/ca.pem"}),
         ("sslmode=require&sslaccept=strict", {"sslmode": "verify-full"}),
+        ("host=127.0.0.2:1&host=127.0.0.3", {"host": "127.0.0.2,127.0.0.3", "port": "1,5432"}),
+        ("host=127.0.0.2&host=127.0.0.3&port=7", {"host": "127.0.0.2,127.0.0.3", "port": "7"}),
         ("sslmode=no-verify", {"sslmode": "require"}),
         ("pgbouncer=true&connection_limit=1&schema=public&prepared_statement_cache_size=0", {}),
         ("options=-c%20role%3Dx&channel_binding=require", {"options": "-c role=x", "channel_binding": "require"}),

@@ -18,6 +18,7 @@ _TLS = {
 }
 """The `sslmode` that each value of an option asks for."""
 _FILES = {"sslca": "sslrootcert", "sslrootcert": "sslrootcert", "sslcert": "sslcert", "sslkey": "sslkey"}
+_WITH_PORT = re.compile(r"([\w.-]+)(?::|%3[Aa])(\d+)")
 _OF_OTHER_POOLS = {
     "pgbouncer",
     "connectionlimit",
@@ -51,12 +52,25 @@ def for_libpq(url: str) -> str:
                 )
         elif folded not in _OF_OTHER_POOLS:
             raise ValueError(f"Postgres has no connection option {name!r}: leave it out, or use libpq's name for it")
+    kept = _with_joined_hosts(kept)
     if modes:
         strongest = max(modes.values(), key=MODES.index)
         if strongest != "disable" and "disable" in modes.values():
             raise ValueError(f"its options {' and '.join(modes)} contradict each other: keep one")
         kept.append(f"sslmode={strongest}")
     return f"{base}?{'&'.join(kept)}" if kept else base
+
+
+def _with_joined_hosts(pairs: list[str]) -> list[str]:
+    """SQLAlchemy writes `host=A:1&host=B:2` for libpq's `host=A,B&port=1,2`. libpq would keep only the last one."""
+    hosts = [pair.removeprefix("host=") for pair in pairs if pair.startswith("host=")]
+    if not any(with_ports := [_WITH_PORT.fullmatch(host) for host in hosts]):
+        return pairs if len(hosts) < 2 else [*pairs, f"host={','.join(hosts)}"]
+    port = next((pair.removeprefix("port=") for pair in pairs if pair.startswith("port=")), "5432")
+    names, ports = zip(
+        *(found.groups() if found else (host, port) for host, found in zip(hosts, with_ports, strict=True)), strict=True
+    )
+    return [*pairs, f"host={','.join(names)}", f"port={','.join(ports)}"]
 
 
 def _mode(option: str, name: str, value: str) -> str:
