@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 from proxy import Proxy
+from rota.sched.store.postgres.connections.waits import Connection, SilenceError
 from servers.errors import NotReady
 from servers.patroni import Node, Patroni, url_of
 from servers.process import wait_until
@@ -105,12 +106,14 @@ class Failovers:
             time.monotonic() + RECOVER,
         )
         while time.monotonic() < end:
-            with suppress(psycopg.OperationalError):
-                connection = psycopg.connect(url, autocommit=True)
+            with suppress(psycopg.OperationalError, SilenceError):
+                connection = Connection.connect(url, autocommit=True)
+                connection.deadline = end  # without a standby, the commit would wait for ever
                 connection.execute(COMMIT)
+                connection.deadline = end + RECOVER
                 return connection
             time.sleep(0.2)
-        raise NotReady(f"Patroni did not promote a standby within {RECOVER:.0f} s")
+        raise NotReady(f"Patroni had no new primary that commits within {RECOVER:.0f} s")
 
     @contextmanager
     def _kill(self, primary: Node, _: Node) -> Iterator[None]:

@@ -250,7 +250,10 @@ class Patroni:
             for each in primary.status.get("replication", ())
             if each["state"] == "streaming"
         }
-        return (primary, standby) if len(streams) == SIZE - 1 and streams.get(standby.label) == "sync" else None
+        others = {
+            node.label for node in self.nodes if node is not primary
+        }  # a base backup streams too, under another name
+        return (primary, standby) if others <= streams.keys() and streams.get(standby.label) == "sync" else None
 
     def switch_over(self, primary: Node, standby: Node) -> bool:
         """Ask Patroni to hand over to the standby, and return whether it has accepted."""
