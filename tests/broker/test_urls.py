@@ -108,7 +108,7 @@ def test_a_missing_certificate_is_reported_with_the_masked_url():
         "http://rota:hunter2@mq/",
         "mq:5672",
         "",
-        "amqp://rota:hunter2@mq//",
+        "amqp://rota:hunter2@mq//a/b",
         "amqp://rota:hunter2@mq/a/b",
         "amqp://rota:hunter2@mq:99999/",
         "amqp://rota:hunter2@mq:port/",
