@@ -254,7 +254,7 @@ class App:
             raise UsageError(
                 f"on_dead is {quoted(handler)}: give a handler of app {self.name}, with @app.handler above it"
             )
-        handler.as_on_dead()
+        handler._as_on_dead()  # noqa: SLF001 - no part of the public interface
 
     def on_submit(self, function: SubmitHookT) -> SubmitHookT:
         """Registers a hook that carries context from the submitting code to the run, which finds it in `ctx.meta`.

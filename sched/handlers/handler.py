@@ -116,10 +116,10 @@ class Handler(Generic[P, R]):
         """The handler's retry policy, timeout, limit and `on_dead`, as workers announce them to the store."""
         limit = self.limit and given({"name": self.limit.name, **self.limit.rules(), "default": self.default_key})
         reacting = given({"own": self.on_dead, "app": self.app and self.app.dead_handler})
-        on_dead = {whose: handler.as_on_dead() for whose, handler in reacting.items()} or None
+        on_dead = {whose: handler._as_on_dead() for whose, handler in reacting.items()} or None  # noqa: SLF001 - no part of the public interface
         return given({"retry": self.retry.numbers(), "timeout": self.timeout, "limit": limit, "on_dead": on_dead})
 
-    def as_on_dead(self) -> dict[str, str]:
+    def _as_on_dead(self) -> dict[str, str]:
         """Says how a store makes a job of this handler from a death. Raises UsageError if it does not take a `DeadRun`."""
         first = next(iter(self._signature.parameters), "")
         example: dict[str, Any] = {"job_id": "", "handler": "", "queue": "", "tenant": None, "args": {}, "reason": ""}

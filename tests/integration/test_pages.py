@@ -24,6 +24,7 @@ import sys
 import sysconfig
 import time
 from contextlib import suppress
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -33,6 +34,7 @@ import pika
 import psycopg
 import pytest
 import rota
+from rota.sched.client import default
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
 from servers import install
@@ -130,6 +132,13 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
             del sys.modules[name]
 
 
+@pytest.fixture(autouse=True)
+def default_clients() -> Iterator[None]:
+    """Closes the connections of `call.submit()`, which would stay open until the process ends."""
+    yield
+    default.close()
+
+
 @pytest.fixture
 def owner_url(store_url: str) -> str:
     """The owner's URL of a store that has existed since yesterday. The owner may create the tables of handlers."""
@@ -201,8 +210,9 @@ def test_every_code_block_runs(page, folder, monkeypatch, request):
         shell.close()
 
 
-def test_the_examples_of_the_python_reference_run(owner_url):
+def test_the_examples_of_the_python_reference_run(owner_url, monkeypatch):
     """Blocks that follow a heading are signatures."""
+    monkeypatch.setenv("ROTA_STORE", owner_url)
     page = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
     examples = re.findall(r"^[^#\n][^\n]*\n\n```py\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     assert len(examples) > 10
@@ -213,6 +223,7 @@ def test_the_examples_of_the_python_reference_run(owner_url):
         scope = {name: getattr(rota, name) for name in rota.__all__}
         scope |= {"client": client, "refresh": refresh, "poll": refresh, "text": text, "datetime": datetime}
         scope |= {"customer": "Ada", "response": SimpleNamespace(status_code=200)}
+        scope |= {"request_id": ContextVar("request_id", default="7f3a")}
         for example in examples:
             code = example.replace("postgresql://rota:secret@127.0.0.1/rota", owner_url)
             done = eval(compile(code, code, "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), scope)
