@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import secrets
 import signal
+import socket
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from urllib.parse import quote, unquote, urlsplit
 
 import pika
@@ -352,7 +354,9 @@ async def test_refusals_of_rabbitmq_say_that_nothing_was_stored(broker_url, user
 
 
 async def test_a_broker_that_is_down_stores_nothing(broker_url):
-    with Proxy() as nowhere:
+    with socket.socket() as closed:  # it does not listen, so no connection is half open when the test ends
+        closed.bind(("127.0.0.1", 0))
+        nowhere = SimpleNamespace(port=closed.getsockname()[1])
         async with client_of(through(nowhere, broker_url), timeout=0.3) as client:
             with pytest.raises(Unreachable, match=r"cannot be reached.*was not cancelled") as raised:
                 await client.cancel("nightly")
