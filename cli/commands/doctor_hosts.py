@@ -31,7 +31,7 @@ def zones(members: Sequence[Row], year: int) -> Check:
     text = f"IANA {source.iana}, from the package {source.package} {source.version}"
     if old:
         text += f"; rules are older than {max(newest, oldest_year)}, so schedules can fire an hour off: {_some(old)}"
-    remedy = "run `pip install --upgrade tzdata` there, and restart the members"
+    remedy = "upgrade the package tzdata in Rota's environment there, and restart the members"
     return Check("zones", "warning" if old else "ok", text + _unknown(members, "zones"), remedy, releases)
 
 

@@ -142,7 +142,7 @@ def test_pgc_03_connections_to_a_store_that_became_read_only_are_closed(fleet):
 def test_pgc_03_handlers_connections_to_a_read_only_store_are_closed(house, first):
     """The first refused write is the handler's own or the completion of its run.
 
-    Without `context.is_disconnect = True` (sched/store/postgres/store.py), the pool returns the same connection again.
+    Without `context.is_disconnect = True` (sched/store/postgres/connections/engines.py), the pool returns the same connection again.
     """
     *_, begun = house.started()
     finish = house.store.settle([End(begun.key, begun.fence, "succeeded")])

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota.sched.handlers.context import CURRENT
+from rota.sched.member.stats import Stats
 from rota.workers import blocked_loop
 from rota.workers.blocked_loop import WorkerHeartbeat, blocker
 from rota.workers.context import RunContext
@@ -42,7 +43,7 @@ async def test_only_coroutines_that_may_have_blocked_the_loop_are_charged(monkey
     store = AnyStore()
     store.link = lambda _: link
     running = dict(enumerate([cause, same, other, thread]))
-    heartbeat = WorkerHeartbeat(store, 1, None, None, beat=1.0, figures=None, running=running)
+    heartbeat = WorkerHeartbeat(store, 1, None, Stats(), beat=1.0, figures=None, running=running)
     monkeypatch.setattr(blocked_loop, "blocker", lambda: cause if known else None)
     heartbeat.hand_back(60.0)
     errors = {back.key: back.error and json.loads(back.error)["type"] for back in written}

@@ -124,8 +124,8 @@ def test_policies_decide_the_ticks_at_clock_changes(policy, after, expected):
         ("CRON_TZ=Asia/Tokyo 0 0 * * *", "write '0 0 [*] [*] [*]', and set the schedule's zone"),
         ("0 0 12 1 1 ? 2030", "write '0 0 12 1 1 [*]', and limit it to the years 2030"),
         ("H * * * *", "jitter"),
-        ("0 0 * * monday", "write 'mon'"),
-        ("0 0 1 january *", "write 'jan'"),
+        ("0 0 * * montag", "montag"),
+        ("0 0 1 janvier *", "janvier"),
         ("cron(0 3 ? * 2-6 *)", "AWS's form: write '0 3 [*] [*] mon-fri'"),
         ("rate(5 minutes)", "an interval"),
         ("0 0 12 ? * 2-6", "write '0 0 12 [*] [*] mon-fri'"),
@@ -148,7 +148,7 @@ def test_an_expression_of_a_million_characters_is_rejected_and_not_quoted():
     assert len(str(rejected.value)) < 200
 
 
-@pytest.mark.parametrize("tz", ["Europe/Chicago", "../../etc/passwd", "", "utc", "US/Pacific-New"])
+@pytest.mark.parametrize("tz", ["Europe/Chicago", "../../etc/passwd", "", "utcx", "US/Pacific-New"])
 def test_an_unknown_time_zone_is_rejected(tz):
     with pytest.raises(UsageError, match="time zone"):
         Schedule(cron="0 0 * * *", tz=tz)
