@@ -29,7 +29,9 @@ from rota import (
     every,
 )
 from rota.sched.base.tracing import following
+from rota.sched.base.urls import parse_broker
 from rota.sched.broker.rabbitmq import Publisher
+from rota.sched.broker.rabbitmq.service import Session
 from rota.sched.gateway import client_requests, events
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import Options
@@ -412,6 +414,24 @@ async def test_events_of_the_moment_are_filtered(broker_url, user):
             event = await anext(some)
     assert (event.id, event.type, event.subject) == ("job@tick/4/run.dead", "run.dead", "job@tick")
     assert event.time == datetime(2026, 11, 30, 2, 0, 7, 301448, UTC)
+
+
+async def test_a_second_close_does_not_interrupt_the_first(broker_url):
+    """After a `break`, the loop and the client both close. An interrupted close of aio-pika can keep `asyncio.run` from ending."""
+    session, steps = Session(parse_broker(broker_url), "test"), []
+    await session.open()
+    close = session._connection.close
+
+    async def watched():
+        steps.append("began")
+        await close()
+
+    session._connection.close = watched
+    first = asyncio.create_task(session.close())
+    while not steps:  # noqa: ASYNC110 - one turn of the loop at a time
+        await asyncio.sleep(0)
+    await asyncio.gather(first, session.close())
+    assert steps.count("began") == 1
 
 
 async def test_a_second_loop_continues_after_a_break(broker_url, user):

@@ -65,6 +65,8 @@ class Session:
             self._connection.kwargs["server_hostname"] = address.tls.server_name
         self._ended: asyncio.Future[Lost] = asyncio.get_running_loop().create_future()
         self._tasks: set[asyncio.Task[Any]] = set()
+        self._closing: asyncio.Task[None] | None = None
+        self._given_up = False
         self._answers: dict[str, asyncio.Future[bytes]] = {}
         self._received: deque[AbstractIncomingMessage] = deque()
         self._arrived: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -103,13 +105,20 @@ class Session:
         self._channel.close_callbacks.add(lambda _, error: self._end(_lost(error)))
 
     async def close(self) -> None:
-        """Ends all waits, and closes the connection within a time limit."""
-        self._end(Lost("the connection was closed"))
-        for task in self._tasks:
-            task.cancel()
-        closing = self._start(self._connection.close())
-        await asyncio.wait(self._tasks, timeout=CLOSE_TIMEOUT)
-        closing.cancel()
+        """Ends all waits, and closes the connection within a time limit.
+
+        All callers wait for the same task. A second close would interrupt the first, and aio-pika would keep the socket and tasks that
+        never end.
+        """
+        if self._closing is None:
+            self._end(Lost("the connection was closed"))
+            for task in self._tasks:
+                task.cancel()
+            self._closing = self._start(self._connection.close())
+        if not self._given_up and self._tasks:
+            await asyncio.wait(self._tasks, timeout=CLOSE_TIMEOUT)
+            self._given_up = True
+            self._closing.cancel()
 
     # Commands.
 
