@@ -33,7 +33,7 @@ def submit(
     call: Call,
     when: When = Once(),  # noqa: B008 - immutable
     *,
-    using: str | None = None,
+    using: str = DEFAULT_DB_ALIAS,
     **options: Unpack[Options],
 ) -> JobRef:
     """Submits a job as part of Django's transaction. The job exists if and only if the transaction commits.
@@ -47,7 +47,7 @@ def submit(
     Args:
         call: the handler and its arguments, from `handler.call(...)`.
         when: the time, from `at`, `after`, `cron` or `every`. Default: now.
-        using: the alias of Django's database, which has to be the store of Rota. Default: the one that is.
+        using: the alias of Django's database, which has to be the store of Rota.
         options: the same as for `Client.submit`.
 
     Raises:
@@ -58,7 +58,6 @@ def submit(
     alias = None
     with suppress(UsageError):  # a Postgres database without Rota's tables says so itself
         alias = config.store_alias()
-    using = using or alias or DEFAULT_DB_ALIAS
     if using != alias and connections[using].vendor != "postgresql":
         raise _apart(using)
     with borrowed.driver(using) as connection:
