@@ -232,11 +232,22 @@ class Patroni:
     def whole(self) -> tuple[Node, Node]:
         """Wait until all other nodes stream from the primary. Return it and its synchronous standby. Raises `NotReady`."""
         end = time.monotonic() + WHOLE
+        rebuild_at = end - WHOLE * 2 / 3
         while time.monotonic() < end:
             if pair := self._pair():
                 return pair
+            if time.monotonic() > rebuild_at:
+                rebuild_at = end
+                self._rebuild_strays()
             time.sleep(0.5)
         raise NotReady(f"{self.name} was not whole within {WHOLE:.0f} s: see the logs of Patroni")
+
+    def _rebuild_strays(self) -> None:
+        """After a switchover, the old primary can be ahead of the new one without being rewound. It then never streams."""
+        streaming = {each["application_name"] for node in self.nodes for each in node.status.get("replication", ())}
+        for node in self.nodes:
+            if node.status.get("role") == "replica" and node.label not in streaming:
+                _http(node.port("api"), "/reinitialize", {"force": True})
 
     def _pair(self) -> tuple[Node, Node] | None:
         """The primary and its synchronous standby, if all nodes stream and etcd knows that standby."""
@@ -250,9 +261,8 @@ class Patroni:
             for each in primary.status.get("replication", ())
             if each["state"] == "streaming"
         }
-        others = {
-            node.label for node in self.nodes if node is not primary
-        }  # a base backup streams too, under another name
+        # A base backup streams too, under another name.
+        others = {node.label for node in self.nodes if node is not primary}
         return (primary, standby) if others <= streams.keys() and streams.get(standby.label) == "sync" else None
 
     def switch_over(self, primary: Node, standby: Node) -> bool:
