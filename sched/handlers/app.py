@@ -112,7 +112,7 @@ class App:
         store: the URL of the store for `call.submit()` and `client`, or a function that returns it. Default: ROTA_STORE.
         qualified: put the module into the default name of each handler, so that two modules can have functions of the same name.
             `shop.mail.send` is then the handler `shop-mail-send`.
-        inherit_tenant: give a job that a run submits the tenant of that run, unless the submit has a `tenant` of its own or None.
+        inherit_tenant: let child jobs inherit the tenant of the run that submits them. An explicit `tenant`, even None, overrides this.
     """
 
     def __init__(
