@@ -55,6 +55,8 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FIRST_PAGES = ["README.md", "docs/getting-started.md"]
 BLOCK = re.compile(r"^(?:<!-- test: (until|skip) (.+?) -->\n+)?^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"# ([\w/]+\.\w+)\n")
+BLOCK_BOUND = 6 * BOUND
+"""Seconds after which a block counts as hung. A block can be a whole suite of tests, which shares the processor with this one."""
 TOOLS = {"jq": install.jq_bin, "pg_dump": install.postgres_bin}
 
 
@@ -92,7 +94,12 @@ class Shell:
                 start_new_session=True,
             )
         self._groups.append(bash.pid)
-        return bash.wait(BOUND)
+        try:
+            return bash.wait(BLOCK_BOUND)
+        except subprocess.TimeoutExpired:
+            bash.kill()  # or its warning would fail a later test
+            bash.wait()
+            pytest.fail(f"`{commands}` has not ended\n{self.output()}")
 
     def output(self) -> str:
         return self._log.read_text(errors="replace")[-4000:] if self._log.exists() else ""
