@@ -34,6 +34,7 @@ BENCHES = (
     "submit_file",
     "limits",
     "balance",
+    "weights",
     "shards",
     "peers",
 )

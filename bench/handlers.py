@@ -38,6 +38,14 @@ def mark(key: int) -> None:
 
 
 @app.handler
+def note_start(queue: str, seconds: float) -> None:
+    """Append the name of the queue to the file BENCH_MARKS, and sleep."""
+    os.write(_file(), f"{queue}\n".encode())
+    if seconds:
+        time.sleep(seconds)
+
+
+@app.handler
 def live() -> None:
     """Do nothing. Benchmarks submit these jobs to measure the effect of other work on them."""
 

@@ -7,6 +7,8 @@ own. If the broker delivers a bundle again, the store decides about each run, as
 from __future__ import annotations
 
 import asyncio
+import math
+import time
 from collections import Counter, defaultdict, deque
 from dataclasses import dataclass
 from functools import partial
@@ -15,13 +17,17 @@ from typing import TYPE_CHECKING
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.topology import JOBS, MAX_DELAY, delay_route, work_queue
 from rota.sched.broker.work import encode
+from rota.workers.turns import Turns
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from rota.sched.broker.protocol import Consumer, Publisher
     from rota.sched.member.stats import Stats
     from rota.workers.attempt import DeliveredRun
+
+AWAIT_SECONDS = 1.0
+"""The longest time that other queues wait for the next message of a queue whose turn has come."""
 
 
 @dataclass(eq=False)
@@ -139,3 +145,31 @@ class FairQueue:
         messages = list(dict.fromkeys(delivered.bundle or id(delivered) for delivered in self._queues[queue]))
         surplus = set(messages[keep:])
         return self.drop(lambda delivered: (delivered.bundle or id(delivered)) in surplus) if surplus else []
+
+
+class WeightedQueue(FairQueue):
+    """Deliveries that wait for a slot, and leave by the weights of their queues (`turns.py`)."""
+
+    def __init__(self, weights: Mapping[str, int]) -> None:
+        super().__init__()
+        self.turns = Turns(weights)
+        self.backlogs: set[str] = set()
+        """The queues that have further messages in the broker. `Prefetch` sets them."""
+        self.delivering: set[str] = set()
+        """The queues from which messages have arrived. `Prefetch` clears it."""
+        self._awaited: dict[str, float] = {}
+        """The time until which the others wait for a queue. Its next message removes the entry."""
+
+    def extend(self, queue: str, runs: Iterable[DeliveredRun]) -> None:
+        super().extend(queue, runs)
+        self.delivering.add(queue)
+        self._awaited.pop(queue, None)
+
+    def take(self, most: int) -> list[DeliveredRun]:
+        """Removes and returns up to `most` deliveries. Returns fewer if it is the turn of a message that is on its way."""
+        now = time.monotonic()
+        expected = {queue for queue in self.backlogs if now < self._awaited.get(queue, math.inf)}
+        turns, awaited = self.turns.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)
+        if awaited is not None:
+            self._awaited.setdefault(awaited, now + AWAIT_SECONDS)
+        return [self._queues[queue].popleft() for queue in turns]

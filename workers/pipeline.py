@@ -26,7 +26,7 @@ import logging
 import random
 import time
 from collections import Counter, deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable
@@ -45,7 +45,7 @@ from rota.workers.breaker_reports import BreakerReports
 from rota.workers.garbage import Threshold
 from rota.workers.judge_attempt import after_lost_commit, judge
 from rota.workers.message_upkeep import MessageUpkeep
-from rota.workers.messages import FairQueue, Messages
+from rota.workers.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.write_lanes import WriteLanes
 from rota.workers.writes import NOTHING
 
@@ -90,6 +90,8 @@ class Pipeline:
     settings: Settings
     stats: Stats
     pools: Pools
+    weights: Mapping[str, int] = field(default_factory=dict)
+    """The weight of each queue. Empty if the queues simply take turns."""
 
     def __post_init__(self) -> None:
         self._messages = Messages(self.consumer, self.publisher, self.stats)
@@ -105,7 +107,9 @@ class Pipeline:
         """The mean length of recent runs, by queue. Schedulers choose the size of bundles by it."""
         self.stirred = asyncio.Event()
         """Set when a run begins, ends, or has to wait for a slot. `Prefetch` clears it."""
-        self._inbox = FairQueue()
+        self.weighted = WeightedQueue(self.weights) if self.weights else None
+        """The inbox, if the queues have weights."""
+        self._inbox = FairQueue() if self.weighted is None else self.weighted
         self.upkeep = MessageUpkeep(self._inbox, self._messages, self.running.values(), self.settings.longest_hold)
         self._breakers = BreakerReports(self.store, self.end_link, self.member)
         self.writes = WriteLanes(self.pools, self._written, self._write_failed)
@@ -195,18 +199,25 @@ class Pipeline:
         self._inbox.put(delivered)
         self._wake.set()
 
+    def expect(self, backlogs: set[str]) -> None:
+        """Names the queues that have further messages in the broker. They keep their turns while these are on their way."""
+        if self.weighted is not None:
+            self.weighted.backlogs = backlogs
+            self._wake.set()
+
     async def _next_batch(self) -> dict[RunKey, DeliveredRun]:
         """Waits for messages and free slots."""
         while True:
             batch: dict[RunKey, DeliveredRun] = {}
-            for delivered in self._inbox.take(self._worth_beginning()):
+            taken = self._inbox.take(self._worth_beginning())
+            for delivered in taken:
                 if delivered.key in batch:
                     self._inbox.put(delivered)  # a duplicate message, which has to wait until the first one is settled
                 elif self._messages.owns(delivered):
                     batch[delivered.key] = delivered
             if batch:
                 return batch
-            if not (self.waiting and self._worth_beginning()):
+            if not taken:
                 self._wake.clear()
                 if self.waiting:
                     self.stirred.set()
@@ -223,6 +234,7 @@ class Pipeline:
                 begins = await self.begin_link.run(begin)
             except BaseException as error:
                 self._inbox.put_back(batch.values())
+                self._refund(batch.values())
                 if not isinstance(error, Superseded):
                     self._doubt(batch)
                 raise
@@ -233,6 +245,9 @@ class Pipeline:
 
     def _execute(self, batch: Mapping[RunKey, DeliveredRun], begun: list[Begun]) -> None:
         now, after = time.monotonic(), self.settings.unknown_after
+        if self.weights:  # the store has its own order, but the runs have to get threads in the order of their turns
+            places = {key: place for place, key in enumerate(batch)}
+            begun = sorted(begun, key=lambda run: places[run.key])
         attempts = [
             Attempt(
                 batch[run.key],
@@ -520,7 +535,14 @@ class Pipeline:
 
     def return_unstarted(self) -> None:
         """Hands back runs that have begun in the store, but are still waiting for a thread."""
-        self.release(self.executor.unstarted())
+        unstarted = self.executor.unstarted()
+        self._refund(attempt.delivered for attempt in unstarted)
+        self.release(unstarted)
+
+    def _refund(self, runs: Iterable[DeliveredRun]) -> None:
+        """Returns their turns to the queues of runs that have not started."""
+        if self.weighted is not None:
+            self.weighted.turns.refund(delivered.queue for delivered in runs)
 
     def release(self, attempts: Iterable[Attempt]) -> None:
         """Hands back runs that have not ended. Their attempts do not count."""

@@ -6,6 +6,8 @@ begin, and the size of bundles. Bundled runs that still have to wait return to t
 
 A worker is full if all its slots are busy and no run has begun or ended for a while. It then returns its waiting messages. From
 then on it takes one message at a time, and only if no other worker can.
+
+If the queues have weights, the worker also asks the broker which of them have a backlog, because these keep their turns (`turns.py`).
 """
 
 from __future__ import annotations
@@ -14,9 +16,11 @@ import asyncio
 import logging
 import time
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rota.sched.base.errors import Unreachable
 from rota.sched.broker.topology import work_queue
 from rota.sched.member.lifecycle import set_within
 
@@ -26,6 +30,7 @@ if TYPE_CHECKING:
     from rota.sched.broker.protocol import Consumer
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
+    from rota.workers.messages import WeightedQueue
     from rota.workers.pipeline import Pipeline
 
 log = logging.getLogger(__name__)
@@ -58,6 +63,7 @@ class Prefetch:
     trust: Trust
     queues: Sequence[str]
     settings: Settings
+    weighted: WeightedQueue | None = None
 
     def __post_init__(self) -> None:
         self.least = self.settings.prefetch or max(16, 2 * self.settings.concurrency)
@@ -85,6 +91,8 @@ class Prefetch:
                 self.pipeline.stirred.clear()
 
     async def _start(self) -> None:
+        if self.weighted is not None:
+            await self._find_backlogs(self.queues)
         for queue in self.queues:
             self._current[queue] = self.least
             await self.consumer.consume(work_queue(queue), self.least, self.pipeline.receive)
@@ -100,6 +108,8 @@ class Prefetch:
             self.pipeline.upkeep.return_waiting()
 
     async def _adapt(self, *, full: bool) -> None:
+        if self.weighted is not None:
+            await self._find_backlogs(self._competing(self.weighted))
         self.pipeline.upkeep.unpack(0.0 if full else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
         for queue, current in self._current.items():
@@ -113,3 +123,21 @@ class Prefetch:
         if full:
             self.pipeline.return_unstarted()
         self._begun, self._then = begun, now
+
+    def _competing(self, weighted: WeightedQueue) -> list[str]:
+        """Returns the queues that may have a backlog, if it matters: several are in use, and this worker is busy."""
+        active, weighted.delivering = weighted.delivering | weighted.backlogs, set()
+        was_full = any(current < self.least for current in self._current.values())
+        many_begun = (self.pipeline.begun - self._begun).total() >= self.least
+        busy = weighted.backlogs or self.pipeline.waiting or was_full or many_begun
+        return sorted(active) if busy and len(active) > 1 else []
+
+    async def _find_backlogs(self, queues: Sequence[str]) -> None:
+        """Lets the pipeline expect further messages from those of these queues that have some in the broker."""
+        backlogs: set[str] = set()
+        # With a smaller prefetch, no queue can fill the slots, and waiting for one would waste them.
+        if queues and self.least >= self.settings.concurrency:
+            with suppress(Unreachable):
+                depths = await self.consumer.depths([work_queue(queue) for queue in queues])
+                backlogs = {queue for queue, depth in zip(queues, depths, strict=True) if depth and depth.messages}
+        self.pipeline.expect(backlogs)

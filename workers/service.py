@@ -20,6 +20,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable, UsageError
+from rota.sched.base.weights import parse_queues
 from rota.sched.broker import open_broker
 from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
@@ -106,7 +107,7 @@ def served_queues(app: App, chosen: Collection[str]) -> list[str]:
 
     Logs a warning for each chosen queue that no handler declares.
     """
-    declared = {app.name, *(h.queue for h in app.handlers.values())}
+    declared = _declared_queues(app)
     for queue in sorted(set(chosen) - declared):
         log.warning(
             "no handler of app %s declares queue %s (they declare %s): only jobs that name this queue arrive there",
@@ -115,6 +116,25 @@ def served_queues(app: App, chosen: Collection[str]) -> list[str]:
             ", ".join(sorted(declared)),
         )
     return sorted(set(chosen) or declared)
+
+
+def queue_weights(app: App, settings: Settings) -> dict[str, int]:
+    """Returns the weight of each served queue: from the settings, else from the app, else 1. Empty if weights decide nothing.
+
+    Raises UsageError if the app has a weight for a queue that neither its handlers nor the settings name.
+    """
+    chosen, declared = parse_queues(settings.queues), _declared_queues(app)
+    for queue in sorted(app.weights.keys() - declared - chosen.keys()):
+        raise UsageError(
+            f"app {app.name} has a weight for queue {queue!r}, which this worker does not serve and no handler declares "
+            f"(they declare {', '.join(sorted(declared))}): correct the name, or move the weight to --queue {queue}:{app.weights[queue]}"
+        )
+    given = {queue: chosen.get(queue) or app.weights.get(queue) for queue in sorted(chosen or declared)}
+    return {queue: weight or 1 for queue, weight in given.items()} if len(given) > 1 and any(given.values()) else {}
+
+
+def _declared_queues(app: App) -> set[str]:
+    return {app.name, *(h.queue for h in app.handlers.values())}
 
 
 class Worker:
@@ -126,7 +146,8 @@ class Worker:
         self._settings = settings
         self._app = app.load()
         self._parent = parent
-        self._queues = served_queues(app, settings.queues)
+        self._queues = served_queues(app, parse_queues(settings.queues))
+        self._weights = queue_weights(app, settings)
         self._store = open_store(settings.store)
         if any("on_dead" in row.options for row in self._handler_rows()) and not getattr(
             self._store, "reacts_to_deaths", False
@@ -272,7 +293,8 @@ class Worker:
         await self._declare(member)
         await self._pardon()
         self._stats.rejoin()
-        log.info("worker %s joined, queues %s", member, ", ".join(self._queues))
+        queues = [f"{queue}:{weight}" for queue, weight in self._weights.items()] or self._queues
+        log.info("worker %s joined, queues %s", member, ", ".join(queues))
         context = partial(RunContext, pools=self._pools, trust=trust)
         pipeline = Pipeline(
             store,
@@ -287,6 +309,7 @@ class Worker:
             settings=settings,
             stats=self._stats,
             pools=self._pools,
+            weights=self._weights,
         )
         heart = WorkerHeartbeat(
             store,
@@ -337,7 +360,9 @@ class Worker:
     async def _take_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         """Consumes the queues until this worker retires. Then waits for its runs, however long they take, and sets `stop`."""
         if not self._retiring.is_set():
-            self._prefetch = Prefetch(self._consumer, pipeline, pipeline.trust, self._queues, self._settings)
+            self._prefetch = Prefetch(
+                self._consumer, pipeline, pipeline.trust, self._queues, self._settings, pipeline.weighted
+            )
             try:
                 await until_first(self._prefetch.run(), self._retiring.wait())
             finally:
@@ -437,4 +462,6 @@ class Worker:
         self._stats.set("running", len(pipeline.running))
         self._stats.set("run_s", pipeline.run_seconds.copy())
         self._stats.set("held", self._consumer.held)
+        if self._weights:
+            self._stats.set("weights", self._weights)
         return self._stats.to_json()

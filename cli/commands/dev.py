@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import logs
+from rota.cli.commands.members import Queues  # noqa: TC002 - Typer reads the annotation
 from rota.cli.commands.web import address_of, load_server, open_socket
 from rota.cli.common import DEV_FILE, DEV_FOLDER, command
 from rota.cli.options import BROKER, moment, text
@@ -66,6 +67,7 @@ def dev(
     app: Annotated[
         str | None, typer.Argument(metavar="APP", help="The app: a file or MODULE:app. Default: ROTA_APP.")
     ] = None,
+    queue: Queues = None,
     **options: Any,
 ) -> None:
     """Try an app on this host, without servers.
@@ -73,16 +75,19 @@ def dev(
     Runs a scheduler and a worker in one process, and shows the runs as they end. Restarts when the code changes.
     """
     need_unix("`rota dev`", "; tests can use rota.testing.Sandbox")
-    found = Settings.from_env(os.environ, app=_reference(app), drain_timeout=5, **options).need("app")
+    queues = tuple(queue or ()) or None
+    found = Settings.from_env(os.environ, app=_reference(app), queues=queues, drain_timeout=5, **options).need("app")
     prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
     prepare()
     from rota.sched.handlers.load_app import load_app  # noqa: PLC0415 - as in all commands
     from rota.workers import event_loop  # noqa: PLC0415
+    from rota.workers.service import queue_weights  # noqa: PLC0415
 
     before = _sources()
     try:
         found = replace(found, app=_same_file(found.app, load_app(found.app)))
         loaded = load_app(found.app)
+        queue_weights(loaded, found)  # after a change of the code, this error also waits for the next one
     except UsageError as error:
         if not os.environ.get(AGAIN):
             raise

@@ -28,6 +28,13 @@ MEMBER = {
     "drain_timeout": text("Time limit for finishing work after SIGTERM. Default: 30s.", "D"),
     "log_level": text("debug, info, warning or error. Default: info.", "LEVEL"),
 }
+Queues = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="QUEUE",
+        help="Serve only this queue. Repeatable. A weight, as in urgent:8, is its share of a busy worker. Default: all queues of the app.",
+    ),
+]
 
 
 @command(
@@ -80,6 +87,7 @@ def scheduler(**options: Any) -> None:
 @command(
     "rota worker billing:app",
     "rota worker billing:app --queue mail --concurrency 50 --processes 2",
+    "rota worker billing:app --queue urgent:8 --queue bulk:1",
     "rota worker billing:app --max-memory 500MB",
     options={
         **MEMBER,
@@ -94,10 +102,7 @@ def scheduler(**options: Any) -> None:
 )
 def worker(
     app: Annotated[str | None, typer.Argument(metavar="MODULE:app", help="The app to run. Default: ROTA_APP.")] = None,
-    queue: Annotated[
-        list[str] | None,
-        typer.Option(metavar="QUEUE", help="Serve only this queue. Repeatable. Default: all queues of the app."),
-    ] = None,
+    queue: Queues = None,
     **options: Any,
 ) -> None:
     """Run a worker for an app.
@@ -107,12 +112,13 @@ def worker(
     need_unix("`rota worker`")
     queues = tuple(queue or ()) or None
     settings = _start("store", "broker", "app", app=app, queues=queues, **options)
-    from rota.workers.service import run_worker  # noqa: PLC0415
+    from rota.workers.service import queue_weights, run_worker  # noqa: PLC0415
     from rota.workers.worker_processes import run_children  # noqa: PLC0415
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
     loaded = _load(settings)
     if settings.processes > 1 or settings.replaces_processes:
+        queue_weights(loaded, settings)  # an error is reported once, and not by each process
         raise typer.Exit(run_children(settings, partial(work, prepare)))
     raise typer.Exit(run_worker(settings, loaded, prepare))
 

@@ -23,6 +23,7 @@ from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.urls import check_url
+from rota.sched.base.weights import check_weights
 from rota.sched.handlers.callables import declared
 from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions
@@ -113,6 +114,8 @@ class App:
         qualified: put the module into the default name of each handler, so that two modules can have functions of the same name.
             `shop.mail.send` is then the handler `shop-mail-send`.
         inherit_tenant: let child jobs inherit the tenant of the run that submits them. An explicit `tenant`, even None, overrides this.
+        weights: each queue's share of the starts in a busy worker, from 1 to 1000, such as `{"urgent": 8}`. Other queues have the
+            weight 1. `rota worker --queue urgent:4` overrides a weight.
     """
 
     def __init__(
@@ -122,11 +125,13 @@ class App:
         store: str | Callable[[], str] | None = None,
         qualified: bool = False,
         inherit_tenant: bool = False,
+        weights: Mapping[str, int] | None = None,
     ) -> None:
         check_flags(qualified=qualified, inherit_tenant=inherit_tenant)
         self.name = check_name(name, "app name")
         self.store = store if store is None or callable(store) else check_url(store, name)
         self.qualified, self.inherit_tenant = qualified, inherit_tenant
+        self.weights = {} if weights is None else check_weights(weights)
         self.dead_handler: Handler[..., Any] | None = None
         self.submit_hooks: list[SubmitHook] = []
         self._packages: list[tuple[str, tuple[str, ...] | None]] = []

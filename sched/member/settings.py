@@ -12,8 +12,8 @@ from rota.sched.base import deprecation
 from rota.sched.base.arguments import check_filled, quoted
 from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import check_name
 from rota.sched.base.masks import mask
+from rota.sched.base.weights import parse_queues
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -74,7 +74,7 @@ class Settings:
     max_memory: int = 0
     """A new process replaces a worker process or an isolated process that uses more memory, such as `500MB` or `2GiB`. 0 means never."""
     queues: tuple[str, ...] = ()
-    """Queues that a worker serves, separated by commas. By default, the queues that its handlers declare."""
+    """Queues that a worker serves, separated by commas, each with an optional weight: `urgent:8,bulk`. Default: those of its handlers."""
     prefetch: int = 0
     """Messages of each queue that a worker holds. 0 adapts the number to the rate at which runs start."""
     drain_timeout: float = 30.0
@@ -212,7 +212,9 @@ def _names(value: str | tuple[str, ...]) -> tuple[str, ...]:
 def _queues(value: str | tuple[str, ...]) -> tuple[str, ...]:
     if value and not _names(value):
         raise UsageError(f"ROTA_QUEUES is {quoted(value)}: name a queue, or unset it to serve all queues")
-    return tuple(check_name(queue, "queue") for queue in _names(value))
+    words = tuple(_names(value))
+    parse_queues(words)
+    return words
 
 
 def _with_password(url: str, password: str) -> str:

@@ -31,7 +31,7 @@ from tests.waiting import until_async
 class Bench:
     """A pipeline with one attempt, and a record of its actions. Its executor runs nothing."""
 
-    def __init__(self, settle=None, **options):
+    def __init__(self, settle=None, weights=(), **options):
         self.attempt = a_delivered_attempt(**options)
         self.delivered = self.attempt.delivered
         self.publisher, self.consumer, self.stats = SilentPublisher(), RecordingConsumer(), Stats()
@@ -54,6 +54,7 @@ class Bench:
             settings=Settings(concurrency=4),
             stats=self.stats,
             pools=None,
+            weights=dict(weights),
         )
 
     async def begin(self, answer):

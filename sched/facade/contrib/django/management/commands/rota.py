@@ -37,7 +37,10 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
         with exit_codes():
             os.environ.update(environment(config.values()))
         if words and words[0] in LOADING:
-            words = [f"{WORKER}:{word}" if APP.fullmatch(word) else word for word in words]
+            words = [
+                f"{WORKER}:{word}" if APP.fullmatch(word) and before != "--queue" else word
+                for before, word in zip(["", *words], words, strict=False)
+            ]
         try:
             app(words, prog_name="manage.py rota")
         except SystemExit as done:

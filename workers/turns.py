@@ -1,0 +1,75 @@
+"""The rule by which queues with weights share the starts of a worker. It reads no clock and does no I/O.
+
+This is stride scheduling. Each queue is due at a point of a virtual time, and the queue that is due first gets the next turn. A
+turn moves its queue ahead by a stride, which is inversely proportional to its weight. So the turns of a queue are evenly spread,
+and every queue gets one sooner or later.
+
+A queue without a waiting run is in one of two states:
+
+    idle      it has no work. The others use its turns, and it saves none for later
+    expected  it has a backlog whose next messages have not arrived yet. The others wait when its turn has come
+
+Short runs need the second state. They leave the worker as fast as they arrive, so the broker alone would decide the shares.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections import Counter
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping
+
+
+class Turns:
+    """Deals turns to queues by their weights.
+
+    >>> Turns({"urgent": 3, "bulk": 1}).deal(5, {"urgent": 9, "bulk": 9})
+    (['urgent', 'bulk', 'urgent', 'urgent', 'urgent'], None)
+    """
+
+    def __init__(self, weights: Mapping[str, int]) -> None:
+        whole = math.lcm(*weights.values())
+        self._stride = {queue: whole // weight for queue, weight in weights.items()}
+        self._due = dict.fromkeys(weights, 0)
+
+    def deal(
+        self, most: int, waiting: Mapping[str, int], expected: Collection[str] = ()
+    ) -> tuple[list[str], str | None]:
+        """Returns the queues of up to `most` next turns, and the expected queue at which the dealing has stopped, if any.
+
+        waiting: the number of runs that each queue can start now.
+        """
+        left = Counter(waiting)
+        line = [
+            (due, self._stride[queue], queue) for queue, due in self._due.items() if left[queue] or queue in expected
+        ]
+        heapq.heapify(line)  # of two queues that are due together, the heavier one comes first
+        turns: list[str] = []
+        now, awaited = None, None
+        while line and len(turns) < most:
+            due, stride, queue = line[0]
+            if not left[queue]:
+                awaited = queue
+                break
+            turns.append(queue)
+            left[queue] -= 1
+            now, self._due[queue] = due, due + stride
+            if left[queue] or queue in expected:
+                heapq.heapreplace(line, (due + stride, stride, queue))
+            else:
+                heapq.heappop(line)
+        if now is not None:
+            self._due = {queue: max(due, now) for queue, due in self._due.items()}
+        return turns, awaited
+
+    def refund(self, turns: Iterable[str]) -> None:
+        """Takes back turns whose runs have not started."""
+        unused = Counter(turns)
+        for queue, number in unused.items():
+            self._due[queue] -= number * self._stride[queue]
+        if unused:  # the virtual time goes back for all queues, or an idle one would have to wait for these turns
+            now = min(self._due[queue] for queue in unused)
+            self._due = {queue: min(due, now + self._stride[queue]) for queue, due in self._due.items()}
