@@ -1234,6 +1234,18 @@ MUTATIONS = (
         (WRITE_EDGES + "test_sql_text_has_a_copy_of_each_value",),
     ),
     Mutation(
+        "idle-queue-saves-turns",
+        0,
+        (Edit("workers/turns.py", "max(due, now)", "due"),),
+        ("tests/unit/test_weights.py::test_backlogs_share_the_turns_whatever_came_before",),
+    ),
+    Mutation(
+        "backlog-loses-its-turns",
+        0,
+        (Edit(PIPELINE, "self.weighted.backlogs = backlogs", "self.weighted.backlogs = set()"),),
+        ("tests/integration/test_weights.py::test_starts_follow_the_weights[async-in-bundles]",),
+    ),
+    Mutation(
         "deaths-loop",
         0,
         (Edit("sched/model/request.py", '"dead": parent and parent.dead', '"dead": None'),),

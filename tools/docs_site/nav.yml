@@ -12,6 +12,7 @@ nav:
           - docs/guides/scheduling.md
           - docs/guides/retries.md
           - docs/guides/limits.md
+          - docs/guides/priorities.md
           - docs/guides/breakers.md
           - docs/guides/effects-once.md
           - docs/guides/writes.md
