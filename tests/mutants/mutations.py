@@ -1243,7 +1243,7 @@ MUTATIONS = (
         "backlog-loses-its-turns",
         0,
         (Edit(PIPELINE, "self.weighted.backlogs = backlogs", "self.weighted.backlogs = set()"),),
-        ("tests/integration/test_weights.py::test_starts_follow_the_weights[async-in-bundles]",),
+        ("tests/integration/test_weights.py::test_starts_follow_the_weights[sync]",),
     ),
     Mutation(
         "deaths-loop",
