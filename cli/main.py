@@ -10,6 +10,7 @@ import typer
 from rota.cli.commands import (  # noqa: F401 - they register commands
     access,
     apply,
+    backfill,
     cancel_pause_trigger,
     config_schema,
     dev,

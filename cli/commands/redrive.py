@@ -54,7 +54,7 @@ def redrive(
 
     Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
     """
-    per_second, which = _rate(rate), keywords(which)
+    per_second, which = rate_of(rate), keywords(which)
     with common.client(store) as client, _Report("redriven", bool(runs), which["dry_run"]) as report:
         done = client.redrive(*(runs or []), args=args, per_second=per_second, progress=report.portion, **which)
         report.end(done, per_second)
@@ -73,7 +73,8 @@ def discard(runs: list[str] | None, store: str | None, **which: Any) -> None:
         report.end(client.discard(*(runs or []), progress=report.portion, **keywords(which)))
 
 
-def _rate(text: str | None) -> float | None:
+def rate_of(text: str | None) -> float | None:
+    """Parses the value of --rate."""
     try:
         return None if text is None else float(text.removesuffix("/s"))
     except ValueError:
@@ -125,7 +126,7 @@ class _Report:
                 output.report({**key._asdict(), "done": self.done}, f"{output.run_id(*key)} {self.done}")
         elif sys.stderr.isatty():
             if self.bar is None:
-                self.bar = _bar("dead runs", total)
+                self.bar = progress_bar("dead runs", total)
             self.bar.advance(self.bar.task_ids[0], batch.read)
         if self.interrupted:
             raise KeyboardInterrupt
@@ -150,7 +151,7 @@ class _Report:
             raise typer.Exit(1)
 
 
-def _bar(what: str, total: int) -> Progress:
+def progress_bar(what: str, total: int) -> Progress:
     """A progress bar on stderr, which disappears at the end."""
     from rich.console import Console  # noqa: PLC0415 - only for people
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn  # noqa: PLC0415

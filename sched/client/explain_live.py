@@ -19,6 +19,7 @@ from rota.sched.client.reasons import (
     time_text,
     unserved,
 )
+from rota.sched.model.backfill import MARK
 from rota.sched.model.held import is_paused, pause_of
 
 if TYPE_CHECKING:
@@ -165,6 +166,8 @@ def _last_error(run: Row) -> Row:
 def _interrupted(run: Row) -> str:
     """Says what interrupted the run, if its latest entry is an interruption and not an error."""
     last = _last_error(run)
+    if MARK in last:
+        return f" It was {last['message']}."
     return f" It starts again, because {last['message']}." if last.get("interruption") else ""
 
 

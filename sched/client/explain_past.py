@@ -6,8 +6,11 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import duration_text
 from rota.sched.client.reasons import Reason, job_name, run_id, run_text, span_text, time_text
+from rota.sched.client.show import is_tick_of
+from rota.sched.model.backfill import is_backfilled, pause_at, times_since
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.run import seconds_between, shifted
+from rota.sched.timing.plan import series_end
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,12 +33,36 @@ def dead(run: Row) -> Reason:
 
 def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Reason]:
     """Explains the latest ended run, and the latest skipped one if that was recent. `job` is the job's row, if it has one."""
-    last = next(iter(view.history), None)
-    skipped = next((run for run in view.history if run["outcome"] == "skipped"), None)
+    history = _without_backfilled(view)
+    last = next(iter(history), None)
+    skipped = next((run for run in history if run["outcome"] == "skipped"), None)
     if skipped and (skipped is last or seconds_between(skipped["ended_at"], status.now) < RECENT):
         yield _skipped(skipped, view, job)
+        yield from _missed(skipped, job)
     if last and last is not skipped:
         yield _ended(last, status, final=not (job or view.runs))
+        if last["outcome"] == "expired" or (last["outcome"] != "succeeded" and view.job is None):
+            yield from _missed(last, job)
+
+
+def _without_backfilled(view: JobView) -> list[Row]:
+    """The ended runs, without those whose tick a backfill has run again."""
+    seen, found = {run["scheduled_for"] for run in (*view.runs, *view.dead) if is_backfilled(run["errors"])}, []
+    for run in view.history:
+        if run["scheduled_for"] not in seen:
+            found.append(run)
+        if is_backfilled(run["errors"]):
+            seen.add(run["scheduled_for"])
+    return found
+
+
+def _missed(run: Row, job: Row | None) -> Iterator[Reason]:
+    """Names the backfill for a tick that has not succeeded, or for a series that begins with it, if that backfill would work."""
+    first, reason = run["scheduled_for"], run["reason"] or ""
+    if job and is_tick_of(job, first) and times_since(job["changes"]) <= first:
+        last = series_end(reason) or first
+        text = f"A backfill runs {'this tick under its' if first == last else 'these ticks under their'} original time."
+        yield Reason("missed", text, f"rota backfill {job_name(job)} --from {first} --to {last}")
 
 
 def _skipped(run: Row, view: JobView, job: Row | None) -> Reason:
@@ -43,15 +70,9 @@ def _skipped(run: Row, view: JobView, job: Row | None) -> Reason:
     at = run["ended_at"]
     other = next((each for each in view.history if each["begun_at"] and each["begun_at"] < at < each["ended_at"]), None)
     more = f" {run_text(other)} ended at {time_text(other['ended_at'])}." if other and policy == "overlap" else ""
-    if job and policy == "misfire" and (pause := _pause_at(job, run["scheduled_for"])):
+    if job and policy == "misfire" and (pause := pause_at(job["changes"], run["scheduled_for"])):
         more = f" {pause['by']} had paused the job at {time_text(pause['at'])}."
     return Reason("skipped", f"{run_text(run)} did not start: {why or policy}.{more}", _skip_less(job, policy))
-
-
-def _pause_at(job: Row, tick: str) -> Row | None:
-    """The entry of a job's record that had paused it at this tick."""
-    switches = [each for each in job["changes"] if each["did"] in {"paused", "resumed"} and each["at"] <= tick]
-    return switches[-1] if switches and switches[-1]["did"] == "paused" else None
 
 
 def _skip_less(job: Row | None, policy: str) -> str:
@@ -83,7 +104,7 @@ def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
 
 def _delay(run: Row, status: StatusView) -> str:
     """Says what a late run has waited for. History does not record what kept it in the store, so this names what is known."""
-    if run["errors"]:
+    if run["errors"] and run["errors"][is_backfilled(run["errors"]) :]:
         return f"and had to start again: `rota show {run_id(run)}` says why."
     claim, begin = span_text(run["due_at"], run["claimed_at"]), span_text(run["claimed_at"], run["begun_at"])
     names = {f"queue:{run['queue']}", f"tenant:{run['tenant']}"}

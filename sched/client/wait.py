@@ -58,7 +58,7 @@ def waiting(
                 view = yield from showing(store, view.id, tick, past=2)
                 which = _run_of(view, tick)
             ended = (yield _ended(store, which)) or [
-                row for row in view.history if tick and row["outcome"] == "skipped"
+                row for row in view.history if tick and not view.runs and row["outcome"] == "skipped"
             ]
         except NotMigrated:
             raise
@@ -87,6 +87,8 @@ def _run_of(view: JobView, tick: str | None) -> Filter:
 @transaction(reads=True)
 def _ended(store: Store, which: Filter) -> Steps[list[Row]]:
     """The row of the run if it is dead or has ended. Needs only an index, and does not resolve the job again."""
+    if which.tick and (yield from store.find("run", which).steps()).rows:
+        return []  # a backfill runs the tick again
     dead = yield from store.find("dead", which).steps()
     return dead.rows or (yield from store.find("history", which).steps()).rows
 

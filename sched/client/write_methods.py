@@ -6,16 +6,19 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.client import plans
 from rota.sched.client.apply import applying
+from rota.sched.client.backfill import backfilling
 from rota.sched.client.base import Base, request
 from rota.sched.client.cancel import cancelling
 from rota.sched.client.redrive import discarding, how_to_redrive, redriving, selecting, why_discarded
 from rota.sched.handlers.unannotated_args import by_name
 from rota.sched.model import request as requests
+from rota.sched.model.backfill import Backfill
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
+    from datetime import date, datetime
     from typing import Unpack
 
     from rota.sched.base.ids import RunKey
@@ -23,6 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.client.redrive import Progress, Which
     from rota.sched.handlers.app import App
+    from rota.sched.model.backfill import Backfilled
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
     from rota.sched.model.filters import RunKeywords
@@ -220,6 +224,42 @@ class WriteMethods(Base):
         """
         change = Trigger(self._by(by), reason)
         return (yield from plans.surely(lambda _: self.store.change(target, change)))
+
+    @request
+    def backfill(  # noqa: PLR0913 - keywords
+        self,
+        target: str,
+        start: datetime | date | str,
+        end: datetime | date | str,
+        *,
+        per_second: float | None = None,
+        unknown: bool = False,
+        dry_run: bool = False,
+        progress: Callable[[Backfilled, int], object] | None = None,
+    ) -> Plan[Backfilled]:
+        """Runs the ticks that a schedule has missed, each under its original time.
+
+            client.backfill("nightly-refresh", "2026-11-01", "2026-11-30", dry_run=True)
+
+        It leaves out ticks that have succeeded, are alive or dead, or have not been claimed yet. Rota commits after each batch of
+        1,000 ticks, and does not wait for the runs. If the backfill is interrupted, the same call continues with the rest.
+
+        Args:
+            target: the id, name or key of the schedule.
+            start, end: the range, with both ends: aware datetimes, dates, or text. A date is that whole day in the schedule's zone.
+            per_second: the rate at which the runs start. Default: all at once.
+            unknown: also run ticks of which the store has no record. They may have run before.
+            dry_run: change nothing, and return the gaps with their reasons.
+            progress: a function that is called after each batch, with the result of the batch and the number of ticks in the
+                range. If it raises an exception, the backfill stops.
+
+        Raises:
+            NotFound: the job does not exist or has ended.
+            Refused: the job runs only once, or the range has unknown ticks. Then nothing has changed.
+            UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
+        """
+        how = Backfill(target, start, end, self.name, unknown=unknown, dry=dry_run)
+        return (yield from backfilling(self.store, how, per_second, progress))
 
     @request
     def pause_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.exceptions import NoRetry as NoRetry
     from rota.sched.handlers.exceptions import RetryAfter as RetryAfter
     from rota.sched.handlers.exceptions import Snooze as Snooze
+    from rota.sched.model.backfill import Backfilled as Backfilled
     from rota.sched.model.dead import DeadResult as DeadResult
     from rota.sched.model.edits import Cancelled as Cancelled
     from rota.sched.model.edits import Edited as Edited
@@ -82,6 +83,7 @@ _HOMES = {
     "handlers.app": "App",
     "handlers.context": "Context RunFilter current_run",
     "handlers.exceptions": "Cancel NoRetry RetryAfter Snooze",
+    "model.backfill": "Backfilled",
     "model.dead": "DeadResult",
     "model.edits": "Cancelled Edited Held PauseResult Triggered",
     "model.job": "Call JobRef",

@@ -17,11 +17,16 @@ from rota.sched.timing.plan import Advance, advance, due_time
 from rota.sched.timing.policies import BUFFERS
 from rota.sched.timing.recompute import by_current_rules, corrected, zone_mark
 from rota.sched.timing.schedule import Schedule
-from rota.sched.timing.ticks import first_tick
+from rota.sched.timing.ticks import first_tick, next_tick
 from rota.sched.timing.zones import zone_source
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+
+MOST_WAITING = 100
+"""The most ticks under `overlap="skip"` that wait for a backfilled run."""
+_MOST_OF = 0.9
+"""A run that is alive for this part of an interval has used it up. The rest allows for the delay of its claim."""
 
 
 def first_due(schedule: Schedule, job_id: str, now: datetime) -> tuple[datetime, datetime, str | None]:
@@ -51,6 +56,21 @@ class Due(NamedTuple):
     missed: int | None
     zone_data: str | None
     ahead: Sequence[datetime] | None
+
+
+class Beside(NamedTuple):
+    """Says that a schedule has backfilled runs that are alive. They do not count as its live runs, but no run overlaps them.
+
+    since: when the oldest of its other runs was claimed or admitted. None if all of these are held, or there are none.
+    """
+
+    since: datetime | None
+
+    def blocks(self, schedule: Schedule, tick: datetime, live: int, now: datetime) -> bool:
+        """Whether `overlap="skip"` skips a tick. A run that is only alive because it had to wait for its turn is no reason."""
+        following = next_tick(schedule, tick, tick)
+        slow = self.since and following and now - self.since >= (following - tick) * _MOST_OF
+        return bool(slow) or live >= MOST_WAITING
 
 
 class Fire(NamedTuple):
@@ -104,14 +124,18 @@ class TickPlan:
     replaced: list[tuple[str, datetime]] = field(default_factory=list)
     broken: list[tuple[str, str]] = field(default_factory=list)
 
-    def add(self, due: Due, *, live: int) -> None:
-        """Plans one job. If its schedule cannot be computed, only this job is paused. `live` counts its runs that have not ended."""
+    def add(self, due: Due, *, live: int, beside: Beside | None = None) -> None:
+        """Plans one job. If its schedule cannot be computed, only this job is paused.
+
+        live: the number of its runs that have not ended, without backfilled ones.
+        beside: given if it has backfilled runs, and its runs must not overlap.
+        """
         try:
-            self._add(due, live=live)
+            self._add(due, live, beside)
         except Exception as error:  # noqa: BLE001 - a row may hold anything
             self.broken.append((due.job_id, not_computed(error)))
 
-    def _add(self, due: Due, *, live: int) -> None:
+    def _add(self, due: Due, live: int, beside: Beside | None) -> None:
         cursor = datetime.fromisoformat(due.cursor)
         schedule = Schedule.from_json(json.loads(due.schedule))
         stored, cursor = cursor, by_current_rules(schedule, cursor, due.zone_data, self.now)
@@ -119,6 +143,8 @@ class TickPlan:
             later = due_time(schedule, due.job_id, cursor, cursor)
             self.take(due.job_id, Advance((), (), cursor, later, due.missed), schedule)
             return
+        if beside and schedule.overlap == "skip" and not beside.blocks(schedule, cursor, live, self.now):
+            live = 0
         step = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
         if live and step.runs and schedule.overlap in {"wait", "cancel_other"}:
             self.held.append(due.job_id)
@@ -130,7 +156,7 @@ class TickPlan:
             if first <= step.next < last:
                 step = replace(step, next=last, due=due_time(schedule, due.job_id, last, cursor))
         waiting = step.fire[0 if live else 1 :] if schedule.overlap in BUFFERS else ()
-        self.take(due.job_id, step, schedule, waiting)
+        self.take(due.job_id, step, schedule, step.fire if beside else waiting)
 
     def take(self, job_id: str, step: Advance, schedule: Schedule, waiting: Sequence[datetime] = ()) -> None:
         """Adds the plan for one job. `schedule` computes its next tick. Adds nothing if that fails.

@@ -150,5 +150,5 @@ def test_ticks_that_were_skipped_and_runs_that_were_late(empty, client):
     remedy = "rota update skips --overlap wait"
     empty.until("a skipped tick", lambda: remedy in {reason.remedy for reason in client.explain("skips")})
     tick = empty.value(f"select min(scheduled_for) from rota.history where job_id = '{skips}' and outcome = 'skipped'")
-    assert codes(client, f"skips@{tick.isoformat()}") == ["skipped"]
+    assert codes(client, f"skips@{tick.isoformat()}") == ["skipped", "missed"]
     empty.until("a tick that waits", lambda: codes(client, "waits")[:2] == ["running", "overlap"])

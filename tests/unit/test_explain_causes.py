@@ -112,7 +112,8 @@ def test_each_tick_of_a_skipped_series_is_known(box, when, edited):
     box.run_due()
     for day in range(1, 5):
         tick = f"nightly@2030-01-0{day}T02:00:00Z"
-        (reason,) = client.explain(tick)
+        reason, *backfill = client.explain(tick)
+        assert [each.remedy[:22] for each in backfill] == ([] if edited else ["rota backfill nightly "])
         assert (reason.code, f"run of 2030-01-0{day} 02:00" in reason.text) == ("skipped", True)
         assert reason.remedy == ("" if edited else "rota update nightly --misfire run_all")
         with pytest.raises(RunFailed, match="its outcome is skipped"):

@@ -8,6 +8,7 @@ import rota
 RELEASED = [
     "App",
     "AsyncClient",
+    "Backfilled",
     "Breaker",
     "Call",
     "Cancel",

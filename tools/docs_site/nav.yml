@@ -31,6 +31,7 @@ nav:
           - docs/guides/console.md
           - docs/guides/monitoring.md
           - docs/guides/dead-runs.md
+          - docs/guides/backfill.md
           - docs/guides/stores.md
           - docs/guides/broker.md
           - docs/guides/failover.md

@@ -18,6 +18,7 @@ without waiting. For readable failures, call `pytest.register_assert_rewrite` wi
 
 from rota.sched.store.conformance.access import *
 from rota.sched.store.conformance.apply import *
+from rota.sched.store.conformance.backfill import *
 from rota.sched.store.conformance.begin_and_end import *
 from rota.sched.store.conformance.breakers import *
 from rota.sched.store.conformance.buffers import *

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Death
+from rota.sched.model.backfill import MARK
 from rota.sched.model.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
 from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.run import KEPT
@@ -108,6 +109,12 @@ IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""
+
+BACKFILLED = f"coalesce(errors -> 0 ? '{MARK}', false)"
+"""SQL that is true for a backfilled run (`rota.sched.model.backfill`)."""
+
+NO_OWN_RUN = f"not exists (select from rota.run r where r.job_id = j.id and not {BACKFILLED})"
+"""SQL that is true if schedule `j` has no live runs, except backfilled ones."""
 
 
 def covers(run: str) -> str:

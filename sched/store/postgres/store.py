@@ -29,6 +29,7 @@ from rota.sched.store.postgres.connections.url_options import for_libpq
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.jobs.access import Access
 from rota.sched.store.postgres.jobs.admission import Admission
+from rota.sched.store.postgres.jobs.backfill import Backfills
 from rota.sched.store.postgres.jobs.begin_and_end import BeginAndEnd
 from rota.sched.store.postgres.jobs.changes import Changes
 from rota.sched.store.postgres.jobs.claim import Claims
@@ -79,6 +80,7 @@ class PostgresStore(
     Admission,
     BeginAndEnd,
     DeadRuns,
+    Backfills,
     Handlers,
     Access,
     Listening,

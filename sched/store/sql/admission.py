@@ -14,7 +14,7 @@ from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.look import look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.claim import GOING
+from rota.sched.store.sql.claim import FREE_SCHEDULES, GOING
 from rota.sched.store.sql.held import unless_paused
 from rota.sched.store.sql.primary import portions
 from rota.sched.store.sql.replaced import replacements, without_replaced
@@ -60,7 +60,9 @@ class Admission(Base):
         ):  # their attempts may have ended before the replacement was committed
             runs = yield from self.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
             yield from self.write((yield from without_replaced(runs, (yield from self.now()))).values())
-        return {*ids} - locked - taken
+        # The next tick of these schedules is about to be claimed, and goes before backfilled runs.
+        firing = {job.id for job in (yield Query(FREE_SCHEDULES.where(t.job.c.id.in_(ids))))}
+        return {*ids} - locked - taken - firing
 
     @staticmethod
     def ahead(limits: str, due_at: str, most: int) -> Steps[int]:

@@ -38,9 +38,9 @@ _DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.recurring).with_for_update(skip_lo
 _READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
 _CLAIMED = Delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
-_ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id)
+_ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED)
 FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
-"""Schedules that can continue, because their runs have ended."""
+"""Schedules that can continue, because their runs have ended. Backfilled runs do not count."""
 
 
 @lru_cache(maxsize=100)

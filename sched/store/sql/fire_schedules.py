@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.limits import gates, only_alone
-from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
-from rota.sched.model.run import Run, claimed, never_ran
+from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
+from rota.sched.model.run import Run, claimed, expiry, never_ran, shifted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.claim import DUE, FREE_SCHEDULES, GOING
@@ -18,14 +18,25 @@ from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
 
 _j, _r = t.job.c, t.run.c
 _DUE_SCHEDULES = DUE.where(_j.recurring, _j.queue.in_(sa.bindparam("queues", expanding=True))).with_for_update(
     skip_locked=True
 )
-_LIVE = sa.select(_r.job_id).where(_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
+_LIVE = (_r.ended_at.is_(None), _r.job_id == sa.bindparam("job"))
+_OWN = sa.select(_r.scheduled_for, _r.state, _r.claimed_at).where(*_LIVE, ~t.BACKFILLED).order_by(_r.scheduled_for)
+_ANY_BACKFILLED = sa.select(_r.job_id).where(*_LIVE, t.BACKFILLED).limit(1)
+
+
+def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
+    """The arguments `live` and `beside` of `TickPlan.add`."""
+    own = yield Query(_OWN, {"job": job_id})
+    if not (yield Query(_ANY_BACKFILLED, {"job": job_id})):
+        return len(own), None
+    admitted = [datetime.fromisoformat(run.claimed_at) for run in own if run.state != "held"]
+    return len(own), Beside(min(admitted, default=None))
 
 
 class FireSchedules(Base):
@@ -44,8 +55,8 @@ class FireSchedules(Base):
         for row in rows:
             ahead = [datetime.fromisoformat(at) for at in json.loads(row.ahead or "[]")]
             job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead)
-            live = len((yield Query(_LIVE, {"job": row.id}))) if takes_turns(row.schedule) else 0
-            ticks.add(job, live=live)
+            live, beside = (yield from _alive(row.id)) if takes_turns(row.schedule) else (0, None)
+            ticks.add(job, live=live, beside=beside)
         runs, cancelled = yield from self.apply(ticks, member)
         dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
         return Fired(dispatches, ticks.broken, len(ticks.skipped), cancelled)
@@ -54,7 +65,8 @@ class FireSchedules(Base):
         """Applies a plan for due schedules. Returns the runs to dispatch, and the number of runs that it cancelled."""
         now, j, cancelled = rfc3339(ticks.now), t.job.c, 0
         for job_id, at in sorted(ticks.replaced):
-            cancelled += (yield from self.cancel_runs(job_id, replaced_by(at), now, running=True))[0]
+            for own, *_ in (yield Query(_OWN, {"job": job_id})):
+                cancelled += (yield from self.cancel_runs(job_id, replaced_by(at), now, own, running=True))[0]
         ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
         rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
         jobs, limits = {row.id: row for row in rows}, (yield from self.limits_of(rows))
@@ -73,6 +85,7 @@ class FireSchedules(Base):
             [never_ran(jobs[skip.job_id], "skipped", skip.reason, now, rfc3339(skip.at)) for skip in ticks.skipped]
         )
         runs = [run for run in (yield from self.add(new)) if run.state == "waiting"]
+        yield from self._give_way({run.job_id for run in new if run.state == "held"}, now)
         for move in ticks.moved:
             left = jobs[move.job_id].runs_left
             values = {
@@ -89,6 +102,16 @@ class FireSchedules(Base):
         for job_id, reason in ticks.broken:
             yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
         return (runs if member is None else (yield from self.dispatch(runs, member, now))), cancelled
+
+    def _give_way(self, jobs: Collection[str], now: str) -> Steps[None]:
+        """Held runs start in the order of their due times. So backfilled runs become due again after each live tick that is held."""
+        if not jobs:
+            return
+        unpublished = sa.or_(_r.state == "held", _r.ready_at.is_not(None))
+        untouched = (_r.ended_at.is_(None), _r.begun_at.is_(None), _r.due_at <= now)
+        runs = yield from self.lock_free_runs(_r.job_id.in_(jobs), t.BACKFILLED, unpublished, *untouched)
+        later = ((run, shifted(now, n / 1e6)) for n, run in enumerate(runs, 1))
+        yield from self.write(run._replace(due_at=at, expires_at=expiry(at, run.policy)) for run, at in later)
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
         yield from self.apply(plan, None)

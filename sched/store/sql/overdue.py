@@ -39,7 +39,7 @@ class Overdue(Base):
         known = {job_id: Expected(*rest) for job_id, *rest in (yield Query(sa.select(t.expected)))}
         jobs = {row.id: row for row in (yield Query(sa.select(t.job).where(t.job.c.id.in_(EXPECTING))))}
         r = t.run.c
-        mine = (r.state == "succeeded", r.ended_at > after, r.ended_at <= now, r.job_id.in_(EXPECTING))
+        mine = (r.state == "succeeded", ~t.BACKFILLED, r.ended_at > after, r.ended_at <= now, r.job_id.in_(EXPECTING))
         ends = dict((yield Query(sa.select(r.job_id, sa.func.max(r.ended_at)).where(*mine).group_by(r.job_id))))
         found = [Expecting(job_id, None, None, "", known[job_id], None) for job_id in known.keys() - jobs.keys()]
         for job_id, row in jobs.items():

@@ -18,6 +18,7 @@ from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import Access
 from rota.sched.store.sql.admission import Admission
+from rota.sched.store.sql.backfill import Backfills
 from rota.sched.store.sql.begin_and_end import BeginAndEnd
 from rota.sched.store.sql.borrowed import run_on, run_on_async
 from rota.sched.store.sql.changes import Changes
@@ -103,6 +104,7 @@ class SqlStore(
     Limits,
     BeginAndEnd,
     DeadRuns,
+    Backfills,
     Handlers,
     Access,
     Members,

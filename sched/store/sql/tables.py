@@ -13,6 +13,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.model.backfill import MARK
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
@@ -159,3 +160,5 @@ number = _table("number", "name", "last")
 
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
+BACKFILLED = sa.func.coalesce(run.c.errors, "").startswith(f'[{{"{MARK}":')
+"""Whether a run is backfilled (`rota.sched.model.backfill`)."""

@@ -19,6 +19,7 @@ from rota.sched.store.postgres.fragments import (
     HELD,
     IDLE,
     LIVE_MEMBER,
+    NO_OWN_RUN,
     SAME_RUN,
     alone,
     gates,
@@ -96,10 +97,12 @@ select count(*) from (
   select from rota.run where ready_at = {HELD} and limits = %(limits)s and due_at < %(due_at)s limit %(most)s) x
 """
 
-# Locks the rows of jobs whose runs must not overlap. Returns them, and the jobs that have ended.
-LOCK_JOBS = """
+# Locks the rows of jobs whose runs must not overlap. Returns them, and the jobs that have ended. Leaves out a schedule whose next
+# tick is about to be claimed, because that tick goes before backfilled runs.
+LOCK_JOBS = f"""
 with locked as materialized (
-  select id from rota.job where id = any(%(ids)s::uuid[]) order by id for update skip locked
+  select id from rota.job j where id = any(%(ids)s::uuid[]) and not (held and not paused and {NO_OWN_RUN})
+  order by id for update skip locked
 )
 select x.id::text from unnest(%(ids)s::uuid[]) x(id)
 where x.id in (select id from locked) or not exists (select from rota.job j where j.id = x.id)

@@ -23,6 +23,7 @@ from rota.sched.store.postgres.fragments import (
     IDLE,
     JOB_TO_RUN,
     LIVE_MEMBER,
+    NO_OWN_RUN,
     SAME_JOB,
     SAME_RUN,
     alone,
@@ -98,7 +99,7 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
   exists (select from rota.run where ready_at = {HELD}) or exists ({REGATING}),
   exists (
     select from rota.job j where j.held and not j.paused and j.part = any(%(mine)s::smallint[]) and j.queue = any(%(names)s::text[])
-      and not exists (select from rota.run r where r.job_id = j.id)),
+      and {NO_OWN_RUN}),
   (select json_agg(json_build_array(part, queue, {_since("due")}, {_since("ready")}))
    from head where least(due, ready) <= now()),
   (select json_object_agg(name, cap) from rota.queue where not paused),

@@ -16,16 +16,19 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.job import INHERITED_BY_HISTORY
-from rota.sched.model.planning import Due, TickPlan, replaced_by, takes_turns
+from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.store.common.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
+    BACKFILLED,
     HELD,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
     LIVE_MEMBER,
+    NO_OWN_RUN,
     REMEMBER,
     SAME_JOB,
+    SAME_RUN,
     array,
     columns,
     gates,
@@ -62,11 +65,29 @@ select now(), due.* from me left join (
 FREE = f"""
 select {_DUE} from rota.job j
 where j.held and not j.paused and j.queue = any(%(queues)s::text[]) and j.part = any(%(parts)s::smallint[])
-  and not exists (select from rota.run r where r.job_id = j.id)
+  and {NO_OWN_RUN}
 limit %(limit)s for update skip locked
 """
 
-ALIVE_JOBS = "select job_id::text, count(*)::int from rota.run where job_id = any(%(ids)s::uuid[]) group by 1"
+ALIVE_JOBS = f"""
+select job_id::text, count(*) filter (where not {BACKFILLED})::int, bool_or({BACKFILLED}),
+  min(claimed_at) filter (where not {BACKFILLED} and state <> 'held')
+from rota.run where job_id = any(%(ids)s::uuid[]) group by 1
+"""
+OWN_RUNS = (
+    f"select {tick('scheduled_for')} from rota.run where job_id = %(id)s and not {BACKFILLED} order by scheduled_for"
+)
+
+# Held runs start in the order of their due times. So backfilled runs become due again after each live tick that is held.
+GIVE_WAY = f"""
+with behind as materialized (
+  select job_id as id, scheduled_for as tick from rota.run
+  where job_id = any(%(ids)s::uuid[]) and {BACKFILLED} and ready_at is not null and begun_at is null and due_at <= now()
+  order by 1, 2 for update skip locked
+)
+update rota.run r set due_at = x.at, expires_at = r.expires_at + (x.at - r.due_at)
+from (select *, now() + row_number() over (partition by id order by tick) * interval '1 us' as at from behind) x where {SAME_RUN}
+"""
 
 # Applies the plans for due schedules: moves cursors forward, and turns ticks into runs or rows of history.
 ADVANCE = f"""
@@ -137,9 +158,14 @@ class FireSchedules(Shared):
         if due is not None:
             cancelled = yield from cancel_replaced(plan)
             fired = yield Query(ADVANCE, {"member": member, **arrays(plan)})
+            if len(fired) < len(plan.fired):
+                published = {job_id for _, job_id, *_ in fired}
+                yield Query(GIVE_WAY, {"ids": sorted({each.job_id for each in plan.fired} - published)})
         # Update the state last: after a deadlock, everything above runs again.
         me.schedules.walked(walk, due or [], plan.now, limit, limit)
         me.any_free, me.poll_at = False, 0.0
+        if len(fired) < len(plan.fired):  # the held ticks may have their turn at once
+            me.any_held, me.turn_at = True, 0.0
         if due is None and me.fire_at <= time.monotonic():  # other sessions have locked all due rows
             me.poll_at = me.fire_at = time.monotonic() + POLL_SECONDS
         dispatches = [*admitted, *(Dispatch(*row) for row in fired)]
@@ -166,24 +192,27 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     if me.any_free:
         rows += yield Query(FREE, params)
     jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
-    live: dict[str, int] = {}
+    live: dict[str, tuple[int, Beside | None]] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
-        live = dict((yield Query(ALIVE_JOBS, {"ids": taking_turns})))
+        for job_id, own, backfilled, since in (yield Query(ALIVE_JOBS, {"ids": taking_turns})):
+            live[job_id] = own, Beside(since) if backfilled else None
     for job in jobs:
-        plan.add(job, live=live.get(job.job_id, 0))
+        own, beside = live.get(job.job_id, (0, None))
+        plan.add(job, live=own, beside=beside)
     return plan, [((0, queue), due_at) for queue, due_at, held, *_ in rows if not held] if rows else None
 
 
 def cancel_replaced(plan: TickPlan) -> Steps[int]:
-    """Cancels live runs of jobs with overlap=cancel_other, as a user would. Running handlers get a stop request.
+    """Cancels live runs of jobs with overlap=cancel_other, as a user would, except backfilled ones. Running handlers get a stop request.
 
     Returns the number of runs that ended.
     """
     ended = 0
     for job_id, at in sorted(plan.replaced):
-        params = {"id": job_id, "tick": None, "running": True, "reason": replaced_by(at)}
-        ((runs, _, _),) = yield Query(CANCEL_RUNS, params)
-        ended += runs
+        for (own,) in (yield Query(OWN_RUNS, {"id": job_id})):
+            params = {"id": job_id, "tick": own, "running": True, "reason": replaced_by(at)}
+            ((runs, _, _),) = yield Query(CANCEL_RUNS, params)
+            ended += runs
     return ended
 
 

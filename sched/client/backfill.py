@@ -1,0 +1,71 @@
+"""Runs the missed ticks of a schedule, for clients and the command line. This is a plan (`sched/client/plans.py`).
+
+A first pass reads the whole range, so that a refusal comes before any change. The second pass checks each batch again, and adds its
+runs in the same transaction. After an interruption, the same request continues with the rest.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from rota.sched.base.arguments import check_callback, check_flags
+from rota.sched.base.durations import count_text
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.ids import check_target
+from rota.sched.client.redrive import how_to_redrive
+from rota.sched.model.backfill import MOST_TICKS, UNKNOWN, Backfill, Backfilled
+from rota.sched.store.common.backfill import Backfilling, next_batch
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.client.plans import Plan
+    from rota.sched.store.common.backfill import Statements
+    from rota.sched.store.protocol import Store
+
+    Progress = Callable[[Backfilled, int], object]
+    """Called after each batch with its result and the number of ticks in the range. An exception stops the backfill."""
+
+
+def backfilling(store: Store, how: Backfill, per_second: float | None, progress: Progress | None) -> Plan[Backfilled]:
+    """Backfills a range. Raises as `Client.backfill`."""
+    check_target(how.job)
+    check_flags(dry_run=how.dry, unknown=how.unknown)
+    check_callback(progress, "progress")
+    rate = how_to_redrive(how.by, None, per_second).per_second
+    if not isinstance(store, Backfilling):
+        raise UsageError("this store cannot backfill: submit a job for each missed tick")
+    statements, how = cast("Statements", store), how._replace(spacing=1 / rate if rate else 0.0)
+    found = yield from _walk(statements, how._replace(dry=True))
+    if how.dry:
+        if progress is not None:
+            progress(found, found.ticks)
+        return found
+    if not how.unknown:
+        _check_known(found)
+    return (yield from _walk(statements, how._replace(job=found.job_id), progress, found.ticks))
+
+
+def _walk(store: Statements, how: Backfill, progress: Progress | None = None, total: int = 0) -> Plan[Backfilled]:
+    result = Backfilled(how.job)
+    rest: Backfill | None = how
+    while rest is not None:
+        batch, rest = yield next_batch(store, rest)
+        result.add(batch)
+        if progress is not None:
+            progress(batch, total)
+        if rest is not None and how.dry and result.ticks >= MOST_TICKS:
+            raise UsageError(
+                f"the range has more than {MOST_TICKS} ticks: end it before {rest.start}, and backfill the rest afterwards"
+            )
+    return result
+
+
+def _check_known(found: Backfilled) -> None:
+    """Raises Refused if the range has unknown ticks."""
+    if unknown := [gap for gap in found.gaps if gap.reason == UNKNOWN]:
+        first, last = unknown[0], unknown[-1]
+        raise Refused(
+            f"{count_text(len(unknown), 'tick is', 'ticks are')} unknown, from {first.scheduled_for} to {last.scheduled_for} "
+            f"({last.detail}). Nothing was backfilled: begin the range after them, or run them too with --unknown (unknown=True)"
+        )

@@ -1,0 +1,258 @@
+"""Finds the ticks of a schedule that were missed, and marks the runs that make up for them. Pure.
+
+A tick counts as missed only if the ledger says so: it has a row that ended without a success, or lies in a skipped series. A later
+success of that tick is newer than this row, so history keeps it at least as long. A tick without such a row is *unknown*.
+
+A backfilled run has an interruption with the key MARK as the first of its `errors`. That entry stays through retries, death, redrives
+and history, and members of every release keep it.
+"""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_right
+from collections import Counter
+from dataclasses import dataclass, field
+from datetime import date, datetime, timedelta
+from itertools import takewhile
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.durations import rfc3339, utc
+from rota.sched.base.errors import UsageError
+from rota.sched.model.states import STATES
+from rota.sched.timing.backlog import Backlog
+from rota.sched.timing.edit import RULES
+from rota.sched.timing.plan import SERIES, Skipped, series_end
+from rota.sched.timing.ticks import ticks_after
+from rota.sched.timing.zones import instant_in
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.timing.schedule import Schedule
+
+MARK = "backfill"
+"""The key of the entry that marks a backfilled run. Its value is the reason why the tick was missed."""
+PORTION = 1000
+"""The most ticks that one transaction looks at."""
+MOST_TICKS = 100_000
+"""The most ticks in the range of one backfill."""
+UNKNOWN = "unknown"
+_NO_RECORD = "history has no record of it, so it may have run"
+_SETTLED = {"succeeded": "succeeded", "dead": "dead"} | {str(state): "alive" for state in STATES}
+"""The states of ticks that a backfill leaves out, each with the word under which it counts them."""
+_EARLIEST = datetime.fromisoformat("0010-01-01T00:00Z")
+"""The search for ticks looks around an instant, which overflows in the year 1."""
+
+Bound = datetime | date | str
+
+
+class Gap(NamedTuple):
+    """A tick that was missed.
+
+    scheduled_for: the time of the tick.
+    reason: `misfire`, `overlap`, `pause`, `expired`, `cancelled`, `discarded` or `unknown`.
+    detail: what the ledger says about it, for people.
+    """
+
+    scheduled_for: str
+    reason: str
+    detail: str
+
+
+@dataclass(slots=True)
+class Backfilled:
+    """The result of `Client.backfill`, or of one of its batches.
+
+    job_id: the id of the schedule.
+    ticks: the number of ticks in the range that the schedule has passed.
+    gaps: the missed and the unknown ticks among them, the oldest first. Each has `scheduled_for`, `reason` and `detail`.
+    runs: the runs that were added, or that a dry run would add.
+    left: the numbers of the other ticks, under `succeeded`, `alive` and `dead`.
+    unfired: the first tick that is due, but that no scheduler has claimed yet, if the range goes that far.
+    paused: whether the schedule is paused.
+    """
+
+    job_id: str
+    ticks: int = 0
+    gaps: list[Gap] = field(default_factory=list)
+    runs: list[RunKey] = field(default_factory=list)
+    left: Counter[str] = field(default_factory=Counter)
+    unfired: str | None = None
+    paused: bool = False
+
+    def add(self, batch: Backfilled) -> None:
+        """Adds the result of the next batch."""
+        self.job_id, self.unfired, self.paused = batch.job_id, batch.unfired, batch.paused
+        self.ticks += batch.ticks
+        self.gaps += batch.gaps
+        self.runs += batch.runs
+        self.left += batch.left
+
+
+class Backfill(NamedTuple):
+    """The request for the next batch of a backfill.
+
+    start, end: the range, with both ends.
+    spacing: the time between the starts of two runs, in seconds. 0 starts them at once.
+    unknown: also run the unknown ticks.
+    due_from: the earliest due time of the next run.
+    """
+
+    job: str
+    start: Bound
+    end: Bound
+    by: str
+    spacing: float = 0.0
+    unknown: bool = False
+    dry: bool = False
+    due_from: datetime | None = None
+
+
+class Recorded(NamedTuple):
+    """A live, dead or ended run. `at` is the due time of a live run, and the end of any other."""
+
+    tick: str
+    state: str
+    reason: str | None
+    at: str
+    backfilled: bool
+
+
+class Fill(NamedTuple):
+    """A new run for a missed tick. `errors` is JSON text, and has the mark."""
+
+    tick: str
+    due_at: str
+    ready_at: str
+    errors: str
+
+
+def instants(how: Backfill, tz: str) -> tuple[datetime, datetime]:
+    """The first and the last instant of a range. A date is that whole day in the zone `tz`."""
+    start, end = _instant(how.start, "the start", tz), _instant(how.end, "the end", tz, last=True)
+    if end < start:
+        raise UsageError(f"the range ends at {rfc3339(end)}, before its start at {rfc3339(start)}: swap them")
+    return start, end
+
+
+def _instant(bound: Bound, what: str, tz: str, *, last: bool = False) -> datetime:
+    if isinstance(bound, datetime):
+        return utc(bound, what)
+    if not isinstance(bound, date | str):
+        raise UsageError(f"{what} is {quoted(bound)}: give a date, an aware datetime, or RFC 3339 text")
+    return instant_in(str(bound), what, tz, last=last)
+
+
+def passed_ticks(schedule: Schedule, cursor: datetime, start: datetime, end: datetime) -> Iterator[datetime]:
+    """The ticks from `start` to `end` that lie before the job's next tick, `cursor`."""
+    before = max(start, _EARLIEST) - timedelta.resolution
+    return takewhile(lambda tick: tick <= end and tick < cursor, ticks_after(schedule, before, cursor))
+
+
+def times_since(changes: Sequence[Mapping[str, Any]]) -> str:
+    """The time from which on a schedule has had its present ticks, by its record of changes. Empty if it has always had them.
+
+    The record keeps only the latest changes. If it has lost one of the definition, that one may have changed the ticks.
+    """
+    retimed = [each["at"] for each in changes if each["did"] == "changed" and set(each.get("to") or ()) & set(RULES)]
+    if retimed:
+        return str(retimed[-1])
+    lost = changes and changes[0].get("version", 1) - (changes[0]["did"] == "changed") > 1
+    return str(changes[0]["at"]) if lost else ""
+
+
+def pause_at(changes: Sequence[Mapping[str, Any]], tick: str) -> Mapping[str, Any] | None:
+    """The entry of a job's record that had paused it at this tick."""
+    switches = [each for each in changes if each["did"] in {"paused", "resumed"} and each["at"] <= tick]
+    return switches[-1] if switches and switches[-1]["did"] == "paused" else None
+
+
+def find_gaps(
+    ticks: Iterable[str], rows: Collection[Recorded], changes: Sequence[Mapping[str, Any]], kept_from: str
+) -> tuple[list[Gap], Counter[str]]:
+    """Returns the gaps among ticks, and the numbers of the other ticks.
+
+    rows: the rows of these ticks, and of the skipped series that begins before them.
+    kept_from: the store may already have dropped runs that ended before this time.
+    """
+    settled: dict[str, str] = {}
+    missed: dict[str, Recorded] = {}
+    for row in sorted(rows, key=lambda row: row.at):
+        if row.state in _SETTLED:
+            settled[row.tick] = _SETTLED[row.state]
+        elif row.at >= kept_from:
+            missed[row.tick] = row
+    series = sorted(row for row in rows if row.at >= kept_from and _last_of(row))
+    since, gaps, left = times_since(changes), [], Counter[str]()
+    for tick in ticks:
+        if tick in settled:
+            left[settled[tick]] += 1
+        elif tick < since:
+            gaps.append(Gap(tick, UNKNOWN, f"the schedule may have had other times until {since}"))
+        elif found := missed.get(tick) or _series_with(series, tick):
+            gaps.append(_gap(tick, found, changes))
+        else:
+            gaps.append(Gap(tick, UNKNOWN, _NO_RECORD))
+    return gaps, left
+
+
+def _last_of(row: Recorded) -> str | None:
+    return series_end(row.reason or "") if row.state == "skipped" else None
+
+
+def _series_with(series: Sequence[Recorded], tick: str) -> Recorded | None:
+    n = bisect_right(series, tick, key=lambda row: row.tick)
+    return series[n - 1] if n and tick <= str(_last_of(series[n - 1])) else None
+
+
+def _gap(tick: str, row: Recorded, changes: Sequence[Mapping[str, Any]]) -> Gap:
+    if row.state != "skipped":
+        return Gap(tick, row.state, (row.reason or row.state).removeprefix("expired: "))
+    policy, _, why = (row.reason or "skipped").partition(": ")
+    if policy == "misfire" and (pause := pause_at(changes, tick)):
+        return Gap(tick, "pause", f"{pause['by']} had paused the job at {pause['at']}")
+    return Gap(tick, policy, why.replace("from this one", f"from {row.tick}"))
+
+
+def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
+    """The runs for gaps. Their due times differ even without a rate, because held runs start in that order."""
+    first, step, found = max(now, how.due_from or now), _step(how), []
+    for n, gap in enumerate(gaps):
+        message = f"backfilled by {how.by} ({gap.reason}: {gap.detail})"
+        mark = {MARK: gap.reason, "attempt": 0, "type": "Backfill", "message": message, "interruption": True}
+        due = rfc3339(first + n * step)
+        errors = json.dumps([{**mark, "at": rfc3339(now)}], ensure_ascii=False)
+        found.append(Fill(gap.scheduled_for, due, due if how.spacing else rfc3339(now), errors))
+    return found
+
+
+def after(how: Backfill, due: Iterable[str]) -> Backfill:
+    """The request whose runs follow those with these due times."""
+    times = [datetime.fromisoformat(at) + _step(how) for at in due]
+    return how._replace(due_from=max(filter(None, [*times, how.due_from]), default=None))
+
+
+def _step(how: Backfill) -> timedelta:
+    return max(timedelta(seconds=how.spacing), timedelta.resolution)
+
+
+def is_backfilled(errors: object) -> bool:
+    """Whether the decoded `errors` of a run have the mark."""
+    return isinstance(errors, list) and bool(errors) and isinstance(errors[0], dict) and MARK in errors[0]
+
+
+def rest_of_series(schedule: Schedule, first: str, reason: str, taken: Collection[str]) -> tuple[str, str] | None:
+    """The tick and the reason of a skipped series without its first ticks, which are `taken`. None if no tick is left.
+
+    This is for a store with one row for each tick, where a backfilled run replaces the row of the series.
+    """
+    start, last = datetime.fromisoformat(first), datetime.fromisoformat(series_end(reason) or first)
+    later = takewhile(lambda tick: tick <= last, ticks_after(schedule, start, start))
+    tick = next((each for each in later if rfc3339(each) not in taken), None)
+    if tick is None:
+        return None
+    policy, why = reason.partition(": ")[0], reason.partition(SERIES)[2].partition(" (")[2][:-1]
+    return rfc3339(tick), Skipped(tick, last, Backlog(schedule, tick, last).count(), policy, why).text()

@@ -1,0 +1,96 @@
+"""Backfills a schedule in batches, the oldest tick first. Every store that can backfill uses this, and provides the statements.
+
+History has no unique key. So each batch locks the schedule, as a claim does, and then reads its live, dead and ended runs in one
+snapshot. A run that moves meanwhile is in exactly one of these places, and nothing adds a run without the lock, except a redrive of
+a run that the snapshot has as dead.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from itertools import islice
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.errors import NotFound, Refused
+from rota.sched.base.ids import RunKey, short
+from rota.sched.model import backfill as rules
+from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled, Fill, Recorded
+from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.run import shifted
+from rota.sched.model.states import STATES
+from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.transaction import Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import datetime
+
+    from rota.sched.model.access import Sender
+    from rota.sched.store.common.changes import StoredJob
+    from rota.sched.timing.schedule import Schedule
+
+
+@runtime_checkable
+class Backfilling(Protocol):
+    """The statements of a store that can backfill. Its claims also have to let live ticks go first (`planning.Beside`)."""
+
+    @abstractmethod
+    def recorded(self, job_id: str, first: str, last: str) -> Steps[list[Recorded]]:
+        """The runs of a job from tick `first` to `last`, and the last skipped series that begins earlier, all in one snapshot."""
+
+    @abstractmethod
+    def kept_seconds(self) -> Steps[float | None]:
+        """How long the store keeps ended runs. None if it has never dropped any."""
+
+    @abstractmethod
+    def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
+        """Adds runs to a locked schedule, and wakes the schedulers. They dispatch each run at its `ready_at`."""
+
+
+class Statements(Backfilling, Finding, Protocol):
+    """All that `next_batch` calls. `Changing` documents the others."""
+
+    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]: ...
+
+    def clock(self) -> Steps[datetime]: ...
+
+
+@transaction()
+def next_batch(store: Statements, how: Backfill) -> Steps[tuple[Backfilled, Backfill | None]]:
+    """Backfills the first ticks of a range. Returns the result, and the request for the rest."""
+    job_id = yield from find_job(store, how.job)
+    job = yield from store.lock_job(job_id, None)
+    if job is None:
+        raise NotFound(f"job {short(job_id)} has ended, so the store has no schedule to backfill: submit new jobs")
+    schedule = _schedule(job_id, job)
+    start, end = rules.instants(how, schedule.tz)
+    ticks = list(islice(rules.passed_ticks(schedule, job.scheduled_for, start, end), PORTION + 1))
+    batch = Backfilled(job_id, len(ticks[:PORTION]), paused=job.paused)
+    if job.scheduled_for <= end and job.next_run_at <= job.now:
+        batch.unfired = rfc3339(job.scheduled_for)
+    if not ticks:
+        return batch, None
+    texts = [rfc3339(tick) for tick in ticks[:PORTION]]
+    rows = yield from store.recorded(job_id, texts[0], texts[-1])
+    keep, now = (yield from store.kept_seconds()), (yield from store.clock())
+    kept_from = "" if keep is None else shifted(rfc3339(now), -keep)[:10]  # stores drop whole days
+    batch.gaps, batch.left = rules.find_gaps(texts, rows, job.changes, kept_from)
+    if how.spacing:  # the rate also counts the runs of an interrupted backfill
+        how = rules.after(how, [row.at for row in rows if row.backfilled and row.state in STATES])
+    fills = rules.fills([gap for gap in batch.gaps if how.unknown or gap.reason != UNKNOWN], how, now)
+    if fills and not how.dry:
+        yield from store.add_fills(job_id, schedule, fills)
+    batch.runs = [RunKey(job_id, fill.tick) for fill in fills]
+    rest = rules.after(how, [fill.due_at for fill in fills])._replace(job=job_id, start=rfc3339(ticks[-1]), end=end)
+    return batch, rest if len(ticks) > PORTION else None
+
+
+def _schedule(job_id: str, job: StoredJob) -> Schedule:
+    name = short(job_id)
+    if job.schedule is None:
+        raise Refused(f"job {name} runs once, and only schedules have ticks to backfill: see `rota show {name}`")
+    schedule = stored_schedule(job.schedule)
+    if schedule is None:
+        raise Refused(f"the schedule of job {name} cannot be computed: correct it with `rota update {name}`")
+    return schedule

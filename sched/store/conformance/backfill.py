@@ -1,0 +1,237 @@
+"""Backfills of missed ticks. These tests skip a store that is not `Backfilling`."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import End
+from rota.sched.model.backfill import Backfill
+from rota.sched.model.dead import DeadFilter, Redrive
+from rota.sched.model.limits import SetLimit
+from rota.sched.model.policy import NO_POLICY, Policy, policy
+from rota.sched.model.run import shifted
+from rota.sched.store.common.backfill import Backfilling, next_batch
+from rota.sched.timing.plan import series_end
+from rota.sched.timing.schedule import every
+
+if TYPE_CHECKING:
+    from rota.sched.model.attempts import Begun
+    from rota.sched.model.backfill import Backfilled
+    from rota.sched.store.conformance.testbed import House
+
+_HOUR = 3600.5
+"""A little more than the interval, so that exactly one tick becomes due."""
+
+
+class _Outage:
+    """An hourly schedule that has missed four ticks. The fifth has succeeded."""
+
+    def __init__(self, house: House) -> None:
+        self.house = house
+        self.store: Any = house.store
+        self.scheduler, self.worker = house.join(), house.join("worker")
+
+    def happen(self, own: Policy = NO_POLICY, **policies: Any) -> None:
+        self.job = self.house.job(when=every(3600, **policies), name="hourly", policy=own)
+        self.house.submit(self.job)
+        self.house.bed.pass_time(5 * _HOUR)
+        self.start = self.house.future(self.job.id)["scheduled_for"]
+        (latest,) = self.begin()
+        self.end(latest)
+        self.last = latest.key.scheduled_for
+        self.ticks = [gap.scheduled_for for gap in self.backfill(dry=True).gaps]
+        assert len(self.ticks) == 4
+
+    def backfill(self, start: str = "", end: str = "", **options: Any) -> Backfilled:
+        how = Backfill("hourly", start or self.start, end or self.last, "me@here", **options)
+        return self.house.run(next_batch(self.store, how))[0]
+
+    def begin(self) -> list[Begun]:
+        """Begins all runs that can start."""
+        dispatches = self.house.claim(self.scheduler)
+        return sorted(self.house.begin(self.worker, *dispatches)) if dispatches else []
+
+    def end(self, begun: Begun, outcome: Any = "succeeded", **more: Any) -> None:
+        assert self.house.run(self.house.store.settle([End(begun.key, begun.fence, outcome, **more)])) == {}
+
+    def one_by_one(self) -> list[str]:
+        """Lets all runs succeed, and checks that no two overlap. Returns their ticks."""
+        ticks = []
+        while begun := self.begin():
+            (only,) = begun
+            self.end(only)
+            ticks.append(only.key.scheduled_for)
+        return ticks
+
+    def tick(self) -> str:
+        """Lets the next tick become due, and returns it."""
+        self.house.bed.pass_time(_HOUR)
+        return str(self.house.future(self.job.id)["scheduled_for"])
+
+
+@pytest.fixture
+def outage(house: House) -> _Outage:
+    if not isinstance(house.store, Backfilling):
+        pytest.skip("this store cannot backfill")
+    return _Outage(house)
+
+
+def test_a_backfill_runs_each_missed_tick_once_under_its_own_time(outage: _Outage) -> None:
+    outage.happen()
+    dry = outage.backfill(dry=True)
+    assert ({gap.reason for gap in dry.gaps}, dry.ticks, dry.left) == ({"misfire"}, 5, {"succeeded": 1})
+    assert outage.begin() == []
+    assert outage.backfill().runs == dry.runs == [RunKey(outage.job.id, tick) for tick in outage.ticks]
+    assert outage.backfill().left == {"succeeded": 1, "alive": 4}
+    begun = outage.begin()
+    assert [(each.key, each.attempt, each.failures, each.catchup) for each in begun] == [
+        (key, 1, 0, True) for key in dry.runs
+    ]
+    for each in begun:
+        outage.end(each)
+    again = outage.backfill(unknown=True)
+    assert (again.gaps, again.runs, again.left, outage.begin()) == ([], [], {"succeeded": 5}, [])
+    assert {row["redrives"] for row in outage.house.shown(outage.job.id).history} == {0}
+
+
+def test_backfills_at_the_same_time_double_no_tick(outage: _Outage) -> None:
+    outage.happen()
+
+    def backfill(_: int) -> list[RunKey]:
+        with closing(outage.store.link("backfill")) as link:
+            batch: Backfilled = link.run(next_batch(outage.store, Backfill("hourly", outage.start, outage.last, "me")))[
+                0
+            ]
+            return batch.runs
+
+    with ThreadPoolExecutor(3) as pool:
+        added = [key.scheduled_for for runs in pool.map(backfill, range(3)) for key in runs]
+    assert sorted(added) == outage.ticks
+
+
+def test_the_rest_of_a_skipped_series_stays_known_after_a_part_was_backfilled(outage: _Outage) -> None:
+    outage.happen()
+    first, second, third, fourth = outage.ticks
+    for tick in (second, first):
+        assert len(outage.backfill(tick, tick).runs) == 1
+    assert [gap[:2] for gap in outage.backfill(dry=True).gaps] == [(third, "misfire"), (fourth, "misfire")]
+    assert [gap[:2] for gap in outage.backfill(fourth, fourth).gaps] == [(fourth, "misfire")]
+    series = outage.house.find("history", job=outage.job.id, state="skipped")
+    assert [series_end(row["reason"]) for row in series] == [fourth]
+
+
+def test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_cancelled_and_discarded_ones(outage: _Outage) -> None:
+    outage.happen()
+    outage.backfill()
+    outage.house.cancel(outage.job.id, outage.ticks[0])
+    old = outage.house.claim(outage.scheduler)
+    dead, discarded, _running = sorted(outage.house.begin(outage.worker, *old))
+    outage.end(dead, "dead")
+    outage.end(discarded, "dead")
+    outage.house.run(outage.store.discard(DeadFilter([discarded.key]), "discarded by me"))
+    again = outage.backfill()
+    assert [gap[:2] for gap in again.gaps] == [(outage.ticks[0], "cancelled"), (outage.ticks[2], "discarded")]
+    assert again.left == {"succeeded": 1, "dead": 1, "alive": 1}
+    assert outage.house.begin(outage.worker, *old) == [], "an old message begins no new run"
+    assert [each.key for each in outage.begin()] == again.runs
+
+
+def test_ticks_without_a_record_are_unknown_and_need_the_flag(outage: _Outage) -> None:
+    outage.happen()
+    earlier = shifted(outage.start, -7200)
+    assert [gap.reason for gap in outage.backfill(earlier).gaps] == ["unknown"] * 2 + ["misfire"] * 4
+    assert len(outage.begin()) == 4
+    assert len(outage.backfill(earlier, unknown=True).runs) == 2
+
+
+def test_a_backfill_with_a_rate_continues_at_that_rate_and_counts_expires_from_each_start(outage: _Outage) -> None:
+    outage.happen(policy(expires="1m"))
+    outage.backfill(outage.ticks[0], outage.ticks[1], spacing=600)
+    outage.backfill(spacing=600)
+    for tick in outage.ticks:
+        assert outage.one_by_one() == [tick]
+        outage.house.bed.pass_time(600)
+
+
+@pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
+def test_a_live_tick_waits_for_the_running_backfill_and_then_goes_first(outage: _Outage, overlap: str) -> None:
+    outage.happen(overlap=overlap)
+    outage.backfill()
+    (running,) = outage.begin()
+    live = outage.tick()
+    assert outage.begin() == []
+    assert not any(row["cancel_requested"] for row in outage.house.shown(outage.job.id).runs)
+    outage.end(running)
+    assert [running.key.scheduled_for, *outage.one_by_one()] == [outage.ticks[0], live, *outage.ticks[1:]]
+
+
+def test_ticks_that_wait_for_a_backfill_do_not_skip_each_other_but_a_slow_one_does(outage: _Outage) -> None:
+    outage.happen(overlap="skip")
+    outage.backfill()
+    (running,) = outage.begin()
+    waiting = [(outage.tick(), outage.begin())[0] for _ in range(2)]
+    outage.end(running)
+    (slow,) = outage.begin()
+    skipped = outage.tick()
+    assert outage.begin() == []
+    outage.end(slow)
+    assert {slow.key.scheduled_for, *outage.one_by_one()} == {*waiting, *outage.ticks[1:]}
+    assert outage.house.find("history", job=outage.job.id, tick=skipped)[0]["outcome"] == "skipped"
+
+
+@pytest.mark.parametrize("overlap", ["wait", "cancel_other"])
+def test_a_tick_that_has_waited_for_a_live_run_goes_before_the_backfill(outage: _Outage, overlap: str) -> None:
+    outage.happen(overlap=overlap)
+    outage.tick()
+    (running,) = outage.begin()
+    outage.backfill(unknown=True)
+    backfilled = {row["scheduled_for"] for row in outage.house.shown(outage.job.id).runs} - {running.key.scheduled_for}
+    outage.tick()
+    assert outage.begin() == []
+    outage.end(running, "cancelled" if overlap == "cancel_other" else "succeeded")
+    first, *rest = outage.one_by_one()
+    assert (first in backfilled, rest) == (False, sorted(backfilled))
+
+
+def test_a_live_tick_passes_a_limit_before_backfilled_runs(outage: _Outage) -> None:
+    outage.happen()
+    outage.house.run(outage.house.store.limits(SetLimit("queue:mail", running=1)))
+    outage.backfill()
+    (running,) = outage.begin()
+    live = outage.tick()
+    assert outage.begin() == []
+    outage.end(running)
+    assert outage.one_by_one() == [live, *outage.ticks[1:]]
+
+
+def test_backfilled_runs_use_up_no_max_runs_and_take_turns_after_their_schedule_has_ended(outage: _Outage) -> None:
+    outage.happen(overlap="wait", max_runs=2)
+    outage.backfill(spacing=60)
+    assert outage.house.future(outage.job.id)["runs_left"] == 1
+    outage.tick()
+    assert len(outage.one_by_one()) == 5
+    assert outage.house.shown(outage.job.id).job is None
+
+
+def test_a_backfilled_success_does_not_satisfy_expect_even_after_a_redrive(outage: _Outage) -> None:
+    outage.happen(policy(expect="30m"))
+    house = outage.house
+    outage.backfill()
+    dead, *others = outage.begin()
+    outage.end(dead, "dead", error='{"attempt": 1, "type": "ValueError", "message": "no"}')
+    house.bed.pass_time(2000)
+    house.keep_house()
+    house.bed.pass_time(4000)
+    house.keep_house()
+    assert house.future(outage.job.id)["overdue"]
+    house.run(house.store.redrive(DeadFilter([dead.key]), Redrive("me")))
+    for each in (*others, *(run for run in outage.begin() if run.key == dead.key)):
+        outage.end(each)
+    assert house.outcomes(outage.job.id).count("succeeded") == 5
+    house.bed.pass_time(60)
+    house.keep_house()
+    assert house.future(outage.job.id)["overdue"]

@@ -1,0 +1,64 @@
+"""Statements for backfills (`sched/store/common/backfill.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.model.backfill import Fill, Recorded
+from rota.sched.model.job import INHERITED
+from rota.sched.store.postgres.fragments import ALONE, BACKFILLED, JOB_TO_RUN, WAKE_CHANNEL, columns, gates, late, tick
+from rota.sched.store.postgres.jobs.claim import expires
+from rota.sched.store.transaction import Query, Steps
+from rota.sched.timing.plan import SERIES
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.timing.schedule import Schedule
+
+_WITHIN = "job_id = %(id)s and scheduled_for between %(first)s and %(last)s"
+RECORDED = f"""
+select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
+  select scheduled_for, state, null as reason, due_at as at, {BACKFILLED} as backfilled from rota.run where {_WITHIN}
+  union all select scheduled_for, 'dead', null, died_at, false from rota.dead where {_WITHIN}
+  union all select scheduled_for, outcome, reason, ended_at, false from rota.history where {_WITHIN}
+  union all (
+    select scheduled_for, outcome, reason, ended_at, false from rota.history
+    where job_id = %(id)s and ended_at >= %(first)s and scheduled_for < %(first)s and outcome = 'skipped'
+      and strpos(reason, '{SERIES}') > 0
+    order by scheduled_for desc limit 1)) x
+"""
+
+KEPT = "select (told ->> 'keep_s')::float8 from rota.duty where name = 'retention'"
+
+# The runs have their gates from the start, so they still take turns if their schedule ends before they are ready.
+ADD = f"""
+with added as (
+  insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN},
+    due_at, claimed_at, ready_at, expires_at, catchup, errors, limits)
+  select j.id, x.tick, j.part, 'waiting', 0, {columns(INHERITED, "j")},
+    x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.errors, j.limits
+  from (select j.*, {gates("j", "j.id", ALONE)} as limits from rota.job j where j.id = %(id)s offset 0) j,
+    unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(errors)s::jsonb[])
+      x(tick, due_at, ready_at, errors)
+  returning ready_at
+)
+select pg_notify('{WAKE_CHANNEL}', {late("min(ready_at)", "true")}) from added
+"""
+
+
+class Backfills:
+    """The statements for `next_batch`."""
+
+    @staticmethod
+    def recorded(job_id: str, first: str, last: str) -> Steps[list[Recorded]]:
+        return [Recorded(*row) for row in (yield Query(RECORDED, {"id": job_id, "first": first, "last": last}))]
+
+    @staticmethod
+    def kept_seconds() -> Steps[float | None]:
+        return next((seconds for (seconds,) in (yield Query(KEPT))), None)
+
+    @staticmethod
+    def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:  # noqa: ARG004 - history keeps each series
+        arrays = {name: [getattr(fill, name) for fill in fills] for name in Fill._fields}
+        yield Query(ADD, {"id": job_id, **arrays})
