@@ -1243,7 +1243,7 @@ MUTATIONS = (
         "backlog-loses-its-turns",
         0,
         (Edit(PIPELINE, "self.weighted.backlogs = backlogs", "self.weighted.backlogs = set()"),),
-        ("tests/integration/test_weights.py::test_starts_follow_the_weights[sync]",),
+        ("tests/unit/test_weights.py::test_a_queue_is_expected_while_the_broker_has_its_messages",),
     ),
     Mutation(
         "deaths-loop",
