@@ -15,9 +15,11 @@ from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
-from rota.sched.client.plans import BATCH, all_or_none, undone_if_refused
+from rota.sched.client.plans import all_or_none, in_batches, undone_if_refused
 from rota.sched.model.parent import PARENT
-from rota.sched.model.request import REASON_LIMIT, new_job, new_jobs
+from rota.sched.model.request import REASON_LIMIT, check_once, new_job, new_jobs
+from rota.sched.store.common import waiters
+from rota.sched.store.common.submit_needs import keeping_needs, submit_jobs
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers import call_handler, results, writes
@@ -25,7 +27,7 @@ from rota.workers.judge_attempt import unsure
 from rota.workers.transaction import HandlerTransaction, check
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
     from typing import Unpack
 
     import sqlalchemy as sa
@@ -33,8 +35,10 @@ if TYPE_CHECKING:
     from rota.sched.handlers.handler import Owner
     from rota.sched.member.heartbeat import Trust
     from rota.sched.model.job import Call, JobRef, NewJob
+    from rota.sched.model.needs import BatchMember
     from rota.sched.model.request import Options, Submittable
-    from rota.sched.store.transaction import Work
+    from rota.sched.store.common.waiters import Place
+    from rota.sched.store.transaction import Transaction, Work
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
 
@@ -106,7 +110,37 @@ class RunContext:
             self._record(writes.of_statement(statement, parameters, self._pools.write_engine.dialect))
 
     def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
-        self._record(writes.of_job(self._job(call, when, options)))
+        self._record(writes.of_jobs([self._job(call, when, options)]))
+
+    def add_members(self, items: Iterable[Submittable]) -> None:
+        keeping_needs(self._pools.store)
+        jobs = self._as_parent(new_jobs, items)
+        if len(jobs) > writes.MOST_WRITES:
+            remedy = "add one member that has the others as its needs"
+            raise UsageError(f"{len(jobs)} members are more than the {writes.MOST_WRITES} that a run can add: {remedy}")
+        for job in jobs:
+            check_once(job)
+        self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs]))
+
+    def members(self) -> Iterator[BatchMember]:
+        after = None
+        while True:
+            page, after = self._pools.run(self._members(after))
+            yield from page
+            if not after:
+                return
+
+    async def amembers(self) -> AsyncIterator[BatchMember]:
+        after = None
+        while True:
+            page, after = await self._pools.arun(self._members(after))
+            for member in page:
+                yield member
+            if not after:
+                return
+
+    def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
+        return waiters.members(keeping_needs(self._pools.store), self.job_id, after)
 
     def _record(self, more: writes.Pending) -> None:
         attempt = self._attempt
@@ -174,10 +208,9 @@ class RunContext:
         self._refuse_if_pending("the job", "use ctx.follow, which stores it together with them, or submit it first")
         via = next(iter(self._open), None) or self._pools
         own, refs = via is self._pools, []
-        submits = [
-            self._pools.store.submit(jobs[n : n + BATCH], own_transaction=own) for n in range(0, len(jobs), BATCH)
-        ]
-        for txn in map(all_or_none, submits) if own or len(jobs) < 2 else [undone_if_refused(all_or_none(*submits))]:
+        submits = [submit_jobs(self._pools.store, batch, own_transaction=own) for batch in in_batches(jobs)]
+        atomic = own or (len(jobs) < 2 and not any(job.needs for job in jobs))
+        for txn in map(all_or_none, submits) if atomic else [undone_if_refused(all_or_none(*submits))]:
             refs += yield getattr(via, method)(txn)
         return refs
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.errors import Unreachable
 from rota.sched.client.plans import all_or_none
+from rota.sched.store.common.submit_needs import submit_jobs
 from rota.sched.store.user_writes import Patience, WriteFailed
 from rota.workers.judge_attempt import judge
 from rota.workers.transaction import superseded
@@ -74,7 +75,7 @@ def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, St
 def _execute(store: Store, connection: sa.Connection, attempts: Sequence[Attempt]) -> None:
     store.execute_writes(connection, [write for attempt in attempts for write in attempt.pending.writes])
     if jobs := [job for attempt in attempts for job in attempt.pending.jobs]:
-        store.drive(connection, all_or_none(store.submit(jobs, own_transaction=False)))
+        store.drive(connection, all_or_none(submit_jobs(store, jobs, own_transaction=False)))
 
 
 def _failure(store: Store, error: BaseException) -> Failure:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.client.plans import all_or_none
+from rota.sched.store.common.submit_needs import submit_jobs
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.store.user_writes import execute
 from rota.workers.forks import end_fork
@@ -192,7 +193,7 @@ class HandlerTransaction:
         for write in pending.writes:
             yield self._execute(write)
         if pending.jobs:
-            yield self._drive(all_or_none(store.submit(pending.jobs, own_transaction=False)))
+            yield self._drive(all_or_none(submit_jobs(store, pending.jobs, own_transaction=False)))
 
     def _check_alone(self) -> None:
         if len(self._open_ones) > 1:

@@ -66,8 +66,8 @@ def _check_limits(number: int, size: int) -> None:
         raise UsageError(f"the run would have {what}: use ctx.transaction(), which has no limit")
 
 
-def of_job(job: NewJob) -> Pending:
-    return Pending(jobs=[job], size=_size(job.args))
+def of_jobs(jobs: list[NewJob]) -> Pending:
+    return Pending(jobs=jobs, size=sum(_size(each.args) for job in jobs for each in job.family))
 
 
 def of_text(text: str, parameters: object, dialect: str) -> Pending:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.arguments import check_callback, check_count, check_flags
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.client.lists import check_state, only_of_dead
+from rota.sched.client.members import cancelling_members
 from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
@@ -42,6 +43,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     dry_run: bool,
     progress: Callable[[Cancelled], object] | None,
     borrowed: bool = False,
+    members: bool = False,
 ) -> Plan[Cancelled]:
     """Carries out `Client.cancel`. Raises UsageError if the request selects nothing, or has both a target and filters.
 
@@ -51,7 +53,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     def cancel(target: str) -> Transaction[Cancelled]:
         return (store.borrowed_change if borrowed else store.change)(target, change)
 
-    check_flags(everything=everything, dry_run=dry_run)
+    check_flags(everything=everything, dry_run=dry_run, members=members)
     check_callback(progress, "progress")
     check_state(state, JOB_STATES + STATES)
     if limit is not None:
@@ -59,15 +61,12 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     given = checked(which)
     options = {**which, "state": state, "everything": everything or None, "limit": limit}
     named = [name for name, value in options.items() if value is not None]
+    _check_choice(target, named, members=members)
     if target is not None:
-        if named:
-            raise UsageError(f"a job together with {', '.join(named)}: give either the job or filters")
+        if members:
+            return _total((yield from cancelling_members(store, target, cancel, change.sender, dry_run=dry_run)))
         done: Cancelled = yield replace(cancel(target), dry=dry_run)
         return done
-    if not set(named) - {"limit"}:
-        raise UsageError(
-            "nothing to cancel is selected: name a job or run, give a filter such as queue or handler, or select all"
-        )
     if name := only_of_dead(which):
         raise UsageError(
             f"only dead runs have a {name}, and they cannot be cancelled: discard them, or select by error"
@@ -80,6 +79,17 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     chosen = Filter(**given, state=state, limit=None, page=PORTION)
     yield from _check_names(store, chosen)
     return (yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run))
+
+
+def _check_choice(target: str | None, named: Sequence[str], *, members: bool) -> None:
+    if target is not None and named:
+        raise UsageError(f"a job together with {', '.join(named)}: give either the job or filters")
+    if target is None and members:
+        raise UsageError("members is for one job, whose members it cancels: name that job, and leave out the filters")
+    if target is None and not set(named) - {"limit"}:
+        raise UsageError(
+            "nothing to cancel is selected: name a job or run, give a filter such as queue or handler, or select all"
+        )
 
 
 def _check_names(store: Store, which: Filter) -> Plan[None]:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.durations import count_text
 from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.client.explain_live import of_run
+from rota.sched.client.explain_needs import of_waiter
 from rota.sched.client.explain_next import blocked, not_due
 from rota.sched.client.explain_past import dead, forgotten, past
 from rota.sched.client.reasons import Reason as Reason  # noqa: PLC0414 - programs import it from here
@@ -50,7 +51,9 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         found += trouble(status)
     found += [dead(run) for run in view.dead[:MOST]]
     found += past(view, status, job or schedule)
-    if job and not stopped:
+    if view.needs:
+        found.append(of_waiter(view, status))
+    elif job and not stopped:
         found.append(not_due(job, status.now, live=bool(view.runs)))
     if job and job["overdue"]:
         text = overdue_text(job["overdue"])

@@ -8,13 +8,16 @@ number of seconds to wait. The client carries out the step and sends the result 
 from __future__ import annotations
 
 from collections.abc import Generator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, Unreachable
 from rota.sched.base.ids import id_range
 from rota.sched.client.explain import explain
+from rota.sched.client.explain_needs import of_member
 from rota.sched.client.show import showing
 from rota.sched.client.targets import naming
+from rota.sched.store.common.submit_needs import submit_jobs
 from rota.sched.store.transaction import Query, Transaction
 from rota.sched.store.views import JobView
 
@@ -24,6 +27,7 @@ if TYPE_CHECKING:
     from rota.sched.client.explain import Reason
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.store.protocol import Requests, Store
+    from rota.sched.store.status import StatusView
     from rota.sched.store.transaction import Steps
 
 T = TypeVar("T")
@@ -32,6 +36,8 @@ Plan = Generator[Transaction[Any] | tuple[object, Transaction[Any]] | float, Any
 
 BATCH = 1000
 """The most jobs that one transaction stores."""
+FOLLOWED = 20
+"""An explanation follows this many steps of a chain."""
 PAUSES = (0.1, 0.4, 1.5)
 """The delays before each retry of a request with an unknown outcome, in seconds."""
 
@@ -93,7 +99,22 @@ def explaining(store: Store, target: str) -> Plan[list[Reason]]:
             raise
         view = JobView(span.low, None)
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
-    return explain(view, (yield from single(store.status())), target, schedule)
+    status = yield from single(store.status())
+    return [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
+
+
+def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:
+    """Explains one member in each open state. For a member that waits itself, it follows one of its members."""
+    found = []
+    for first in view.needs["open"] if view.needs else ():
+        with suppress(NotFound):
+            member = yield from single(store.show(first, None, 1))
+            for _ in range(FOLLOWED):
+                if not (member.needs and member.needs["open"]) or member.needs["dead"] or member.state == "paused":
+                    break
+                member = yield from single(store.show(member.needs["open"][0], None, 1))
+            found.append(of_member(member.id, explain(member, status, member.id)[0]))
+    return found
 
 
 def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:
@@ -102,16 +123,31 @@ def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | Non
     With `connection`, all jobs or none become part of the caller's transaction, and there are no retries.
     """
     refs: list[JobRef] = []
-    batches = [jobs[n : n + BATCH] for n in range(0, len(jobs), BATCH)]
+    batches = in_batches(jobs)
     if connection is None:
         for batch in batches:
             refs += yield from surely(
-                lambda repeated, batch=batch: all_or_none(store.submit(batch, repeated=repeated)),  # type: ignore[misc]
+                lambda repeated, batch=batch: all_or_none(submit_jobs(store, batch, repeated=repeated)),  # type: ignore[misc]
                 _how_to_repeat(batch),
             )
     elif batches:
-        refs = yield connection, all_or_none(*(store.submit(batch, own_transaction=False) for batch in batches))
+        refs = yield connection, all_or_none(*(submit_jobs(store, batch, own_transaction=False) for batch in batches))
     return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
+
+
+def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
+    """Divides jobs among transactions. Members count, but stay with their waiter."""
+    if not any(job.needs for job in jobs):
+        return [jobs[n : n + BATCH] for n in range(0, len(jobs), BATCH)]
+    batches: list[list[NewJob]] = []
+    room = 0
+    for job in jobs:
+        if room < (size := len(job.family)):
+            room = BATCH
+            batches.append([])
+        room -= size
+        batches[-1].append(job)
+    return list(batches)
 
 
 def all_or_none(*submits: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:

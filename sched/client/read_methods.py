@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.client import lists, plans
 from rota.sched.client.base import Base, listing, request
+from rota.sched.client.members import Members
 from rota.sched.client.show import showing
 from rota.sched.client.targets import naming
 from rota.sched.client.wait import waiting
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.filters import JobKeywords, RunKeywords
     from rota.sched.model.job import JobRef
+    from rota.sched.model.needs import BatchMember
     from rota.sched.model.policy import Duration
     from rota.sched.model.states import Outcome, State
     from rota.sched.store.status import StatusView
@@ -126,6 +128,21 @@ class ReadMethods(Base):
         The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes.
         """
         return lists.of_causes(which, limit)
+
+    @listing
+    def members(self, target: str | JobRef, *, state: str | None = None) -> Listing[BatchMember]:
+        """Lists the jobs that a job needs, in the order of `needs`, as `rota members` does. It pages like `jobs`.
+
+        Rota keeps this list as long as the job or its history. `get(...).needs` has the numbers of a job that still waits.
+
+        Args:
+            target: the result of `submit`, or the id or key of the job.
+            state: only members in this state, such as "dead".
+
+        Raises:
+            NotFound: the job does not exist. The iterator raises this.
+        """
+        return Members(target, state)
 
     @request
     def last_runs(self, jobs: Iterable[str], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:

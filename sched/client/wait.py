@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.durations import duration_text, seconds
-from rota.sched.base.errors import NotMigrated, ResultLost, RotaError, RunFailed, TimedOut, Unreachable, UsageError
+from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
 from rota.sched.client.plans import explaining
 from rota.sched.client.show import showing
 from rota.sched.client.targets import naming
 from rota.sched.model.job import JobRef
+from rota.sched.model.results import NEVER_CAME, result_of
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
 
@@ -31,10 +32,6 @@ if TYPE_CHECKING:
 
 FIRST, LONGEST = 0.05, 1.0
 """The first and the longest pause between two looks, in seconds. Each pause is twice as long as the one before."""
-_NEVER_CAME = (
-    "the result was not stored: its worker did not deliver it after the commit of ctx.transaction(). "
-    "Call ctx.result(...) inside that block"
-)
 
 
 def waiting(
@@ -104,19 +101,9 @@ def _typed(row: Row, submitted: ResultType | None, handler: Handler[..., Any] | 
 
 
 def _result(row: Row) -> Any:
-    outcome = row.get("outcome", "dead")
-    run = str(RunKey(row["job_id"], row["scheduled_for"]))
-    if outcome == "succeeded":
-        reason = row["reason"] or (row.get("late_result") and _NEVER_CAME)
-        if not reason:
-            return row["result"]
-        lost = ResultLost(f"run {run} has succeeded, but {reason}")
-        lost.run, lost.reason = run, reason
-        raise lost
-    remedy = f"; `rota redrive {run}` runs it again" if outcome == "dead" else ""
-    error = RunFailed(f"run {run} did not succeed, its outcome is {outcome}: {row['reason']}{remedy}")
-    error.run, error.outcome, error.reason = run, outcome, row["reason"]
-    raise error
+    reason = row["reason"] or (NEVER_CAME if row.get("late_result") else None)
+    run = RunKey(row["job_id"], row["scheduled_for"])
+    return result_of(str(run), row.get("outcome", "dead"), reason, row.get("result"))
 
 
 def _late(store: Store, name: str, timeout: Duration | None, *, succeeded: bool) -> Plan[TimedOut]:

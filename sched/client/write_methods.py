@@ -14,6 +14,7 @@ from rota.sched.handlers.unannotated_args import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
+from rota.sched.model.job import JobRef
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
     from rota.sched.model.filters import RunKeywords
-    from rota.sched.model.job import Call, JobRef
+    from rota.sched.model.job import Call
     from rota.sched.model.request import Options, Parts, Submittable
     from rota.sched.model.states import State
     from rota.sched.store.views import JobState
@@ -63,6 +64,10 @@ class WriteMethods(Base):
                 same. "keep" returns the other job while it waits or runs, even if its request differs. "replace" cancels the other job
                 if it has not started, and stores this one.
             meta: JSON values by name, such as a request id, which the run finds in `ctx.meta`. For jobs that run once.
+            needs: the job's members, at most 100,000: new jobs as for `submit_many`, and stored jobs by reference, id or key. The job
+                runs once all have succeeded. It waits while one is dead, and is cancelled if one is cancelled, expires or is discarded.
+                The other options do not apply to the members.
+            regardless: run the job once its members have ended or died, whatever the outcomes were.
             name: a unique name for a schedule. It works like a key, but for as long as the schedule exists.
             queue: the queue of the job. Default: the handler's.
             tenant: the tenant that the job belongs to. You can filter jobs and restrict access by tenant.
@@ -75,6 +80,7 @@ class WriteMethods(Base):
         Raises:
             UsageError: an argument is invalid.
             Conflict: the key or name belongs to another request.
+            Refused: a member is a schedule, or would close a cycle. It is NotFound if the member does not exist. Nothing is stored.
             Unreachable: the store did not answer, even after three more tries. The message says whether the job may have been
                 stored. With a key or a name, you can safely submit it again.
         """
@@ -98,9 +104,10 @@ class WriteMethods(Base):
     @request
     def cancel(  # noqa: PLR0913 - the fields of the request
         self,
-        target: str | None = None,
+        target: str | JobRef | None = None,
         *,
         running: bool = False,
+        members: bool = False,
         reason: str | None = None,
         everything: bool = False,
         state: JobState | State | None = None,
@@ -118,7 +125,8 @@ class WriteMethods(Base):
         matches ends, too. If the call is interrupted, the same call continues with the rest.
 
         Args:
-            target: the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
+            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` cancels a single run.
+            members: also cancel the jobs that it needs, and theirs, even if other jobs need them, too. Dead ones stay dead.
             running: also stop runs that are running. Async handlers are cancelled, and sync handlers see `ctx.cancelled`.
             reason: a text for the history of the job.
             everything: select all jobs and live runs, without a filter.
@@ -135,7 +143,8 @@ class WriteMethods(Base):
             NotFound: the job, queue or handler does not exist.
         """
         change = Cancel(self.name, reason, running=running)
-        how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress}
+        how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
+        target = target.id if isinstance(target, JobRef) else target
         borrowed = connection is not None
         plan = cancelling(self.store, target, change, which, state=state, limit=limit, borrowed=borrowed, **how)
         return (yield from plans.on_connection(connection, plan) if borrowed else plan)

@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from rota.sched.model.limits import Breaker as Breaker
     from rota.sched.model.limits import Each as Each
     from rota.sched.model.limits import Limit as Limit
+    from rota.sched.model.needs import BatchMember as BatchMember
     from rota.sched.model.on_dead import DeadRun as DeadRun
     from rota.sched.model.policy import Retry as Retry
     from rota.sched.model.request import Submission as Submission
@@ -88,6 +89,7 @@ _HOMES = {
     "model.edits": "Cancelled Edited Held PauseResult Triggered",
     "model.job": "Call JobRef",
     "model.limits": "Breaker Each Limit",
+    "model.needs": "BatchMember",
     "model.on_dead": "DeadRun",
     "model.policy": "Retry",
     "model.request": "Submission",

@@ -13,6 +13,7 @@ import asyncio
 import logging
 import traceback
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import deprecation
@@ -21,6 +22,7 @@ from rota.sched.broker.topology import COMMAND_QUEUE
 from rota.sched.gateway import commands
 from rota.sched.gateway.commands import SubmitCommand
 from rota.sched.gateway.inbox import Inbox, Void
+from rota.sched.store.common.submit_needs import submit_jobs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -95,7 +97,7 @@ class Ingest(Inbox):
         """Stores jobs in one transaction, and answers their senders. If the store raises an error, nothing is stored."""
         if not jobs:
             return
-        new, submit = [job for _, job in jobs], self._store.submit
+        new, submit = [job for _, job in jobs], partial(submit_jobs, self._store)
         # With keep and replace, only the job's id shows that a copy of the message came before.
         first = submit(new, repeated=any(job.on_conflict != "refuse" for job in new))
         answers = await self.patiently(first, jobs[0][0], again=submit(new, repeated=True))

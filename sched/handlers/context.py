@@ -8,13 +8,14 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
     from datetime import datetime
     from typing import Unpack
 
     import psycopg
     import sqlalchemy as sa
     from rota.sched.model.job import Call, JobRef
+    from rota.sched.model.needs import BatchMember
     from rota.sched.model.request import Options, Submittable
     from rota.sched.timing.schedule import When
     from sqlalchemy.ext.asyncio import AsyncConnection
@@ -129,6 +130,22 @@ class Context(Protocol):
 
         Takes the same arguments as `submit`. The call is the same in `def` and `async def`.
         """
+
+    def add_members(self, items: Iterable[Submittable]) -> None:
+        """Records jobs for which each job that needs this one has to wait, too. They are stored with the run's completion.
+
+        Takes the items of `Client.submit_many`, each of which counts as one write. The call is the same in `def` and `async def`.
+        The attempt fails if no job needs this one, or if the new members would close a cycle.
+        """
+
+    def members(self) -> Iterator[BatchMember]:
+        """Lists the jobs that this one has needed, with their outcomes and results, in a sync handler. It reads them page by page.
+
+        They come in the order of `needs`, and then those that members have added.
+        """
+
+    def amembers(self) -> AsyncIterator[BatchMember]:
+        """Lists the members in an async handler, as `members` does. Use `async for`."""
 
     @overload
     def transaction(

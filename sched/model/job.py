@@ -11,7 +11,7 @@ from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.timing.schedule import Once, Schedule, When
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from typing import Unpack
 
     from rota.sched.model.policy import Duration, Retry
@@ -57,6 +57,8 @@ class Options(TypedDict, total=False):
     expect: Duration | None
     on_conflict: OnConflict | None
     meta: Mapping[str, Any] | None
+    needs: Iterable[Any] | None
+    regardless: bool | None
 
 
 class ResultType(Protocol):
@@ -163,6 +165,8 @@ class NewJob(NamedTuple):
     submitter: the AMQP user who sent the job, or "" if the message does not say. None for jobs from Python, the command line and
         handlers.
     returns: the type of the job's results, for the reference that the submit returns. It is not stored.
+    needs: its members: new jobs, and texts that name stored ones. `submit_jobs` stores them, and a store's `submit` does not.
+    joins: the job whose waiters get this one as a further member.
     """
 
     id: str
@@ -179,11 +183,21 @@ class NewJob(NamedTuple):
     submitter: str | None = None
     on_conflict: OnConflict = "refuse"
     returns: ResultType | None = None
+    needs: tuple[Any, ...] = ()
+    joins: str | None = None
+
+    @property
+    def family(self) -> list[NewJob]:
+        """The job and all new jobs that it needs, directly or through others."""
+        found, level = {self.id: self}, [self]
+        while level := [each for job in level for each in job.needs if isinstance(each, NewJob)]:
+            level = [found.setdefault(job.id, job) for job in level if job.id not in found]
+        return list(found.values())
 
     @property
     def plain(self) -> bool:
-        """Whether the job runs once and has neither a key nor a name, so that it cannot be a duplicate of a stored job."""
-        return self.key is None and self.name is None and not isinstance(self.when, Schedule)
+        """Whether the job runs once and has neither a key nor a name, nor members, so that it is due and no duplicate."""
+        return self.key is None and self.name is None and not self.needs and not isinstance(self.when, Schedule)
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ NUMBERS = ("attempts", "base", "cap", "retry_for")
 """The fields of a Retry that can be written as JSON."""
 OWN = ("retry", "timeout", "expires", "expect")
 """The fields of a Policy that are options of a submit."""
-_NOTES = ("app", "after", "meta", "dead")
+_NOTES = ("app", "after", "meta", "dead", "needs")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +95,7 @@ class Policy:
     after: the job that had this one's key and was running. No run begins before it has ended (`rota.sched.store.common.on_conflict`).
     meta: context from the submitting code, such as a request id (`rota.sched.model.parent`).
     dead: the run whose death has caused this job, directly or through other jobs. Its own death causes none (`rota.sched.model.on_dead`).
+    needs: `success` or `end`, of all its members. Only a job that still waits for them has this (`rota.sched.model.needs`).
     """
 
     retry: Mapping[str, Any] | None = None
@@ -106,6 +107,7 @@ class Policy:
     after: str | None = None
     meta: Mapping[str, Any] | None = None
     dead: str | None = None
+    needs: str | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY

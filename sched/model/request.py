@@ -10,28 +10,29 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from json.encoder import encode_basestring as _string
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, get_args
 
-from rota.sched.base.arguments import check_filled, check_text, quoted
+from rota.sched.base.arguments import check_filled, check_flags, check_text, quoted
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import NAME, check_name, new_job_id
+from rota.sched.base.ids import NAME, check_name, check_target, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
-from rota.sched.model.job import Call, NewJob, OnConflict
+from rota.sched.model.job import Call, JobRef, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
+from rota.sched.model.needs import check_size, listed
 from rota.sched.model.parent import PARENT, carried
-from rota.sched.model.policy import NO_POLICY, given, policy
+from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping, Sequence
     from datetime import date, datetime
 
-    from rota.sched.model.policy import Duration, Policy, Retry
+    from rota.sched.model.policy import Duration, Retry
     from rota.sched.timing.policies import DstGap, DstOverlap, Overlap
     from rota.sched.timing.schedule import Misfire, When
 
@@ -42,6 +43,8 @@ JSON_LIMIT = 64 * 1024
 SCOPE_LIMIT = 600
 REASON_LIMIT = 500
 """The longest reason or note, in characters."""
+
+_NOW = Once()
 
 _dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, allow_nan=False).encode
 
@@ -77,6 +80,8 @@ class KeywordOptions(TypedDict, total=False):
     expect: Duration | None
     on_conflict: OnConflict | None
     meta: Mapping[str, Any] | None
+    needs: Iterable[Any] | None
+    regardless: bool | None
 
 
 _NOT_GIVEN: Any = object()
@@ -107,7 +112,7 @@ class Submission:
     Args:
         call: the handler and its arguments, from `handler.call(...)`.
         when: the time or schedule. Default: now.
-        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta: as for `Client.submit`.
+        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless: as for `Client.submit`.
     """
 
     call: Call
@@ -122,6 +127,8 @@ class Submission:
     expect: _Option[Duration] = _Option()
     on_conflict: _Option[OnConflict] = _Option()
     meta: _Option[Mapping[str, Any]] = _Option()
+    needs: _Option[Iterable[Any]] = _Option()
+    regardless: _Option[bool] = _Option()
 
     __hash__ = object.__hash__  # two equal submissions are two jobs, so a set has to keep both
 
@@ -143,6 +150,8 @@ class Submission:
         self.when = when
         values = zip(Options.__annotations__, (key, name, queue, tenant, retry, timeout, expires), strict=False)
         chosen: Any = {option: value for option, value in values if value is not _NOT_GIVEN} | options
+        if chosen.get("needs") is not None:  # a generator would be empty for a second submit
+            chosen["needs"] = listed(chosen["needs"])
         self.options: Options = chosen
 
 
@@ -169,6 +178,8 @@ def new_job(
         own = replace(NO_POLICY, trace=trace) if (trace := current()) else NO_POLICY
         return _plain_job(call, when, own, submitter)
     _check_known(options)
+    if options.get("needs") is not None or options.get("regardless") is not None:
+        return _Family(scope, submitter).waiter(call, when, options)
     _check_kinds(call, when)
     check_name(call.handler, "handler")
     key, name, queue, parent = options.get("key"), options.get("name"), options.get("queue"), PARENT.get()
@@ -191,6 +202,83 @@ def new_job(
     own = _with_context(own, call, when, options.get("meta"))
     identity = (request, tenant, name, key, scope)
     return NewJob(new_job_id(), queue, call.handler, args, when, *identity, own, submitter, on_conflict, call.returns)
+
+
+@dataclass
+class _Family:
+    """Builds a job with its members. A `Submission` is one job, however many of them need it. Each call is a job of its own."""
+
+    scope: str = ""
+    submitter: str | None = None
+    made: dict[Submission, NewJob | None] = field(default_factory=dict)
+    hashes: dict[str, str] = field(default_factory=dict)
+    size: int = 0
+
+    def waiter(self, call: Call, when: When, options: Options, depth: int = 0) -> NewJob:
+        own: Any = dict(options)
+        needs, regardless = own.pop("needs", None), own.pop("regardless", None)
+        check_flags(regardless=False if regardless is None else regardless)
+        job = new_job(call, when, scope=self.scope, submitter=self.submitter, **own)
+        if needs is None:
+            if regardless:
+                raise UsageError("regardless is for jobs that wait for others: give needs, or leave it out")
+            return job
+        if not isinstance(when, Once):
+            raise UsageError(
+                "needs is for jobs that run once: let the schedule's handler submit the job with its needs"
+            )
+        items = listed(needs)
+        self.size += len(items)
+        check_size(self.size, depth)
+        members = tuple(self._members(items, depth))
+        if not members:
+            return job
+        kind = "end" if regardless else "success"
+        request = job.request and _digest([job.request, kind, *map(self._hash, members)])
+        return job._replace(needs=members, policy=replace(job.policy, needs=kind), request=request)
+
+    def _members(self, items: Sequence[object], depth: int) -> Iterator[NewJob | str]:
+        for n, item in enumerate(items):
+            try:
+                yield self._member(item, depth)
+            except UsageError as error:
+                raise UsageError(str(error) if depth > 2 else f"needs, item {n}: {error}") from None
+
+    def _member(self, item: Any, depth: int) -> NewJob | str:
+        if isinstance(item, JobRef | str):
+            check_target(text := item if isinstance(item, str) else item.id)
+            return text
+        if isinstance(item, Submission):
+            if item not in self.made:
+                self.made[item] = None
+                self.made[item] = self.waiter(item.call, item.when, item.options, depth + 1)
+            if (job := self.made[item]) is None:
+                raise UsageError(f"the submission of {item.call.handler} needs itself, so it could never start")
+        else:
+            call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, _NOW)
+            job = new_job(call, when, scope=self.scope, submitter=self.submitter)
+        check_once(job)
+        return job
+
+    def _hash(self, member: NewJob | str) -> str:
+        """Stands for a member in the request of its waiter."""
+        if isinstance(member, str):
+            return member
+        if member.id not in self.hashes:
+            own = Policy(**{name: getattr(member.policy, name) for name in (*OWN, "needs")})
+            request = request_hash(member.handler, member.args, member.queue, member.tenant, member.when, own)
+            self.hashes[member.id] = _digest([request, member.key, *map(self._hash, member.needs)])
+        return self.hashes[member.id]
+
+
+def check_once(member: NewJob) -> None:
+    """Raises UsageError for a member that is a schedule."""
+    if isinstance(member.when, Schedule):
+        raise UsageError(f"{member.handler} has a schedule, which has many runs: give members that run once")
+
+
+def _digest(parts: list[str | None]) -> str:
+    return hashlib.sha256(_dumps(parts).encode()).hexdigest()
 
 
 def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
@@ -245,11 +333,14 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"items is {quoted(items)}: give a list of handler.call(...)")
     jobs: list[NewJob] = []
+    submissions: dict[Submission, int] = {}
+    members: list[tuple[int, Submission]] = []
     now, last = Once(), None
     for n, item in enumerate(items):
         options: Options = {}
         if isinstance(item, Submission):
             call, when, options = item.call, item.when, item.options
+            submissions[item] = n
         else:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, now)
         # Most jobs differ from the one before only in their arguments. They need no other check.
@@ -258,11 +349,20 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
         try:
             if same is not None and same == last:
                 jobs.append(_plain_job(call, when, jobs[-1].policy))
-            else:
+            elif options.get("needs") is None:
                 jobs.append(new_job(call, when, **options))
+            else:
+                jobs.append((family := _Family()).waiter(call, when, options))
+                members += [(n, member) for member in family.made]
             last = same
         except UsageError as error:
             raise UsageError(f"item {n}: {error}") from None
+    for n, member in members:
+        if (other := submissions.setdefault(member, n)) != n:
+            raise UsageError(
+                f"items {other} and {n} have the same submission of {member.call.handler}, which would run twice: submit that first, "
+                "and give its reference in needs"
+            )
     return jobs
 
 

@@ -21,7 +21,7 @@ from rota.sched.scheduler.bundles import Bundler
 from rota.sched.store.watermark import Watermark
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from rota.sched.broker.protocol import Publisher
     from rota.sched.member.heartbeat import Trust
@@ -61,7 +61,9 @@ class Dispatcher:
         batch: int,
         window: int,
         bundle: int = 0,
+        dispatched: Callable[[Sequence[Dispatch]], None] = lambda _: None,
     ) -> None:
+        self._dispatched = dispatched
         self._store = store
         self._link = link
         self._publisher = publisher
@@ -159,6 +161,7 @@ class Dispatcher:
             if not rising:
                 log.error("the store repeats dispatch numbers: was it restored from a backup? Run `rota doctor`")
         self.unconfirmed += len(runs)
+        self._dispatched(runs)
         for bundle in self.bundler.pack(sorted(runs)):
             self.outstanding[bundle[0].dispatch] = bundle
             self._todo.append(bundle[0].dispatch)

@@ -33,6 +33,7 @@ from rota.sched.model.metrics import run_seconds
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
+from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
 from rota.sched.store.protocol import MemberFigures
 from rota.sched.store.values import Swept
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
     from rota.sched.scheduler.bundles import Bundler
+    from rota.sched.store.common.waiters import Settled
 
 log = logging.getLogger(__name__)
 
@@ -92,6 +94,11 @@ class Scheduler:
             self._store, self._command_link, broker, self._publisher, longest_hold=settings.longest_hold
         )
         self._depths = Depths(min(QUIET_SECONDS, settings.reconcile_after / 4))
+        self._waiters: Waiters | None = None
+        if getattr(self._store, "keeps_needs", False):
+            able: Any = self._store
+            self._waiters = Waiters(able, self._command_link, self._settled)
+            able.on_waiters = self._waiters.watch
         self._dispatcher: Dispatcher | None = None
         self._member: int | None = None
 
@@ -149,7 +156,11 @@ class Scheduler:
         log.info("scheduler %s joined", member)
         parts = (store, self._link, self._publisher, member, trust, self._depths, self._stats)
         dispatcher = self._dispatcher = Dispatcher(
-            *parts, batch=settings.batch, window=settings.confirm_window, bundle=settings.bundle
+            *parts,
+            batch=settings.batch,
+            window=settings.confirm_window,
+            bundle=settings.bundle,
+            dispatched=self._waiters.dispatched if self._waiters else lambda _: None,
         )
         heart = Heartbeat(
             store,
@@ -170,6 +181,7 @@ class Scheduler:
                 every(settings.beat, self._sweep),
                 self._publish_events(member, dispatcher),
                 every(HOUSE_SECONDS, self._keep_house),
+                *([self._waiters.run(dispatcher.pause)] if self._waiters else []),
             )
             if stop.is_set():
                 await dispatcher.drain(settings.drain_timeout / 2)
@@ -191,6 +203,11 @@ class Scheduler:
     def _wake(self) -> None:
         if self._dispatcher is not None:
             self._dispatcher.wake.set()
+
+    def _settled(self, done: Settled) -> None:
+        self._stats.ended("cancelled", len(done.cancelled))
+        if done.released:
+            self._wake()
 
     def _broadcast_cancel(self, job_id: str) -> None:
         """Makes all workers check for cancelled runs. The message is only a hint, and the store has the facts."""

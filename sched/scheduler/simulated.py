@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.member.settings import Settings
+from rota.sched.store.common.submit_needs import keeping_needs
+from rota.sched.store.common.waiters import settle_all
 from rota.sched.store.values import NewMember
 
 if TYPE_CHECKING:
@@ -61,8 +63,13 @@ class SimulatedScheduler:
             found = list(claimed.dispatches)
             if claimed.firing:
                 found += self._run(self._store.fire(self.member, BATCH)).dispatches
-            if found or claimed.wait:
+            if found or (claimed.wait and not self._settle_waiters()):
                 return found
+
+    def _settle_waiters(self) -> bool:
+        """Returns whether a job has stopped waiting for its members."""
+        done = _finish(settle_all(keeping_needs(self._store), self._link))
+        return bool(done.released or done.cancelled)
 
     def beat(self) -> None:
         """Sends a heartbeat."""

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
+from rota.sched.model.needs import is_waiting
 from rota.sched.store.common.changes import Changing, carry_out
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import add_waits, change_limits
 from rota.sched.store.common.pauses import Pausing, change_circuit, resume_keys
-from rota.sched.store.optional import Declarations, Events, HeldChanges, Notifications, OnDead, SqlConnections
+from rota.sched.store.common.waiters import progress
+from rota.sched.store.optional import Declarations, Events, HeldChanges, Needs, Notifications, OnDead, SqlConnections
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter, JobView
 
@@ -31,7 +33,7 @@ class Statements(Changing, Pausing, Protocol):
     """The statements that a store provides for `BaseStore`."""
 
 
-class BaseStore(Notifications, HeldChanges, Declarations, OnDead, Events, SqlConnections):
+class BaseStore(Notifications, HeldChanges, Declarations, OnDead, Needs, Events, SqlConnections):
     """The base class of stores. It has none of the optional capabilities."""
 
     @transaction()
@@ -78,4 +80,5 @@ class BaseStore(Notifications, HeldChanges, Declarations, OnDead, Events, SqlCon
         if tick and not (jobs or runs or dead or history):
             name = short(job_id)
             raise NotFound(f"job {name} has no run at {tick}: `rota show {name}` lists its runs")
-        return JobView(job_id, jobs[0] if jobs else None, runs, dead, history)
+        needs = (yield from progress(cast("Any", self), job_id)) if jobs and is_waiting(jobs[0]["policy"]) else None
+        return JobView(job_id, jobs[0] if jobs else None, runs, dead, history, needs)

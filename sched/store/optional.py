@@ -95,6 +95,16 @@ class OnDead(Protocol):
     """Whether the store adds the job of `job_for` in the transaction of each death."""
 
 
+class Needs(Protocol):
+    """Jobs that wait for jobs (`sched/model/needs.py`). Without them, a submit with `needs` raises UsageError."""
+
+    keeps_needs: bool = False
+    """Whether the store has the statements of `Waiting` (`sched/store/common/waiters.py`)."""
+
+    on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
+    """A scheduler sets this. `listen` calls it with the ids of jobs that have got members."""
+
+
 class Events(Protocol):
     """Events for other services. Each is stored in the transaction of the change that it reports, and waits to be published."""
 

@@ -243,13 +243,18 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class JobView:
-    """Everything about a job: its row until it ends, its live runs, its dead runs, and its latest history."""
+    """Everything about a job: its row until it ends, its live runs, its dead runs, and its latest history.
+
+    needs: None unless the job waits for other jobs. It then has the number of its `members`, their numbers by state in `states`, the
+        ids of up to five `dead` ones, and the id of one in each other state that is still `open`.
+    """
 
     id: str
     job: Row | None
     runs: list[Row] = field(default_factory=list)
     dead: list[Row] = field(default_factory=list)
     history: list[Row] = field(default_factory=list)
+    needs: Row | None = None
 
     @property
     def state(self) -> str:
@@ -265,5 +270,5 @@ class JobView:
         return str(self.history[0]["outcome"]) if self.history else "unknown"
 
     def to_json(self) -> Row:
-        """The keys are id, state, job, runs, dead and history."""
-        return {"id": self.id, "state": self.state, **asdict(self)}
+        """The keys are id, state, job, runs, dead and history, and needs while the job waits for other jobs."""
+        return {"id": self.id, "state": self.state} | {k: v for k, v in asdict(self).items() if k != "needs" or v}

@@ -72,7 +72,7 @@ class PostgresTestbed:
                 bounds = f"for values from ('{start}') to ('{start + timedelta(days=1)}')"
                 self.sql(sql.SQL("create table rota.{} partition of rota.history " + bounds).format(table))
         for table, columns in self._times:
-            shift = sql.SQL("{0} = case when {0} < '9999-12-31' then {0} - make_interval(secs => {1}) else {0} end")
+            shift = sql.SQL("{0} = case when {0} < '9999-01-01' then {0} - make_interval(secs => {1}) else {0} end")
             older = [shift.format(sql.Identifier(c), seconds) for c in columns]
             self.sql(sql.SQL("update rota.{} set {}").format(sql.Identifier(table), sql.SQL(", ").join(older)))
         for name, state in self.sql("select name, state from rota.limits"):

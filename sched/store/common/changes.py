@@ -322,6 +322,9 @@ class _Change:
             return self._unchanged(done["version"], run=done.get("run"))
         old, version = self.old, self.row.version
         new = edits.revised(self.id, old, change, self.row.now)
+        if old.policy.needs and (new.when != old.when or change.run_now):
+            remedy = f"`rota explain {short(self.id)}` says for which. Pause it, or cancel it and submit it again"
+            raise Refused(f"job {self.id} waits for other jobs, so its time cannot change: {remedy}")
         yield from self._check_update(new, change)
         if new == old and not change.run_now:
             return self._unchanged(version, changed=False)

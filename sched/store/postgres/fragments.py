@@ -187,6 +187,13 @@ SLOT_NOTE = "!slot"
 CANCEL_NOTE = "!cancel "
 """The prefix of a notification that asks for a job's running runs to stop. The job's id follows."""
 
+NEEDS_NOTE = "!needs "
+"""The prefix of a notification about new members. The ids of their waiters follow."""
+
+RESULT_MAY_COME = """(ended_at at time zone 'utc')::date = (clock_timestamp() at time zone 'utc')::date
+        and (select m.state from rota.member m where m.id = owner) = 'live'"""
+"""SQL that is true for a row of history to which its worker can still add the result. It does so only in the history of today."""
+
 MAX_PAUSE = 5.0
 """The longest time between two polls of a scheduler, in seconds."""
 

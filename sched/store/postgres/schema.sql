@@ -4,8 +4,8 @@
 -- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. Their shared columns have a
 -- comment where they first appear. A job id and a `scheduled_for` identify a run.
 --
--- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; events; on dead; submits from SQL;
--- first rows.
+-- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; events; on dead; needs;
+-- submits from SQL; first rows.
 
 create schema rota;
 
@@ -397,6 +397,38 @@ create trigger on_dead after insert or update of fence on rota.dead for each row
 when (new.policy is null or not new.policy ? 'dead') execute function rota.react_to_death();
 
 
+-- NEEDS
+
+create table rota.need (                    -- one row for each job that another job needs; sched/model/needs.py has the rules
+  waiter uuid not null,
+  place integer not null,                   -- the position of the member among the needs
+  member uuid not null,
+  regardless boolean not null,              -- the waiter runs whatever the outcome is
+  outcome text,                             -- null until a scheduler has seen the member end
+  reason text,                              -- this and the result are copies, because the waiter can outlast the member's history
+  result jsonb,
+  checked_at timestamptz,                   -- only in place 0: when housekeeping last found the waiter
+  primary key (waiter, place, member)
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
+create index need_open on rota.need (waiter, place, member) where outcome is null;
+create index need_member on rota.need (member);
+create index need_checked on rota.need (checked_at) where checked_at is not null;
+
+create function rota.keep_waiting() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if exists (select from rota.need where waiter = new.id and outcome is null) then
+    raise exception using errcode = 'object_not_in_prerequisite_state', message = concat('job ', new.id,
+      ' waits for other jobs, so it cannot become due: see `rota explain`, or cancel it and submit it without needs');
+  end if;
+  return null;
+end $$;
+
+revoke execute on function rota.keep_waiting from public;
+
+create trigger keep_waiting after update of next_run_at on rota.job for each row
+when (old.next_run_at > '9999-01-01 00:00+00' and new.next_run_at <= '9999-01-01 00:00+00') execute function rota.keep_waiting();
+
+
 -- SUBMITS FROM SQL
 
 -- Submits jobs from SQL: from triggers, psql and programs in other languages (docs/guides/submitting.md). The functions run with the
@@ -514,6 +546,6 @@ end $$;
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0203');
+insert into rota.migration values ('0204');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

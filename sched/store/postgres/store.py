@@ -38,6 +38,7 @@ from rota.sched.store.postgres.jobs.fire_schedules import FireSchedules
 from rota.sched.store.postgres.jobs.handlers import Handlers
 from rota.sched.store.postgres.jobs.held import HeldRuns
 from rota.sched.store.postgres.jobs.limits import Limits
+from rota.sched.store.postgres.jobs.needs import Edges
 from rota.sched.store.postgres.jobs.notifications import Listening
 from rota.sched.store.postgres.jobs.redrive import DeadRuns
 from rota.sched.store.postgres.jobs.submit import Submits
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.edits import Change
     from rota.sched.store.base import Statements
+    from rota.sched.store.common.waiters import Waiting
     from rota.sched.store.transaction import Steps, Transaction
     from rota.sched.store.user_writes import Patience, Write
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -71,6 +73,7 @@ _NO_DAY = "history had no table for today, because no scheduler has run for more
 
 class PostgresStore(
     Submits,
+    Edges,
     Changes,
     HeldRuns,
     DeclaredSchedules,
@@ -276,3 +279,4 @@ def _hosts(url: str, driver_url: str) -> Hosts:
 
 if TYPE_CHECKING:
     _: type[Statements] = PostgresStore  # mypy checks that no statement is missing
+    _waiting: type[Waiting] = PostgresStore

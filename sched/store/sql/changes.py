@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import FORMER, FORMER_SECONDS
+from rota.sched.model.needs import NEVER
 from rota.sched.model.run import claimed, never_ran, shifted
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.sql import tables as t
@@ -37,7 +38,9 @@ class Changes(Base):
         """Cancels the future of a job. Returns whether it had one."""
         rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
         yield from self.end_jobs([job_id], now)
-        yield from self.add([never_ran(row, "cancelled", why, now) for row in rows])
+        for row in rows:
+            tick = row.scheduled_for if row.next_run_at == rfc3339(NEVER) else None
+            yield from self.add([never_ran(row, "cancelled", why, now, tick)])
         return bool(rows)
 
     @staticmethod

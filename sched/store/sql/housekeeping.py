@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.model.run import shifted
+from rota.sched.store.common.waiters import forget_edges, settle_all
 from rota.sched.store.sql import checkpoints
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
@@ -18,6 +19,7 @@ from rota.sched.store.transaction import Query, Steps, transaction
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rota.sched.store.common.waiters import Waiting
     from rota.sched.store.protocol import AsyncLink, DropQueues
 
 
@@ -42,18 +44,25 @@ class Housekeeping(Base):
         gone = await link.run(self._forget_queues(await drop(unused))) if unused else []
         if gone:
             lines.append(f"deleted queues without jobs or workers: {', '.join(gone)}")
-        ended = 0
-        while gone_now := await link.run(self._forget(keep)):
+        waiting, ended, before = cast("Waiting", self), 0, await link.run(self._old_before(keep))
+        if before and (await settle_all(waiting, link)).locked:  # a waiter may need an outcome from these days
+            before = ""
+        while gone_now := await link.run(self._forget(keep, before)):
             ended += gone_now
+        await forget_edges(waiting, link)
         return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
 
+    @transaction(reads=True)
+    def _old_before(self, keep: float) -> Steps[str]:
+        """The first day that ended less than `keep` seconds ago. Empty if history has no earlier one."""
+        before = shifted((yield from self.now()), -keep)[:10]
+        return before if (yield Query(_ended_before(before).limit(1))) else ""
+
     @transaction()
-    def _forget(self, keep: float) -> Steps[int]:
-        """Deletes a portion of the runs of days that ended more than `keep` seconds ago, expired keys and old members."""
-        now = yield from self.now()
-        before, r, m = shifted(now, -keep)[:10], t.run.c, t.member.c
-        old = sa.select(r.job_id, r.scheduled_for).where(r.ended_at < before, r.state != "dead").limit(PORTION)
-        if gone := [(job_id, tick) for job_id, tick in (yield Query(old))]:
+    def _forget(self, keep: float, before: str) -> Steps[int]:
+        """Deletes a portion of the runs that ended `before` a day, expired keys and old members."""
+        now, m = (yield from self.now()), t.member.c
+        if gone := [(job_id, tick) for job_id, tick in (yield Query(_ended_before(before).limit(PORTION)))]:
             yield from self.forget(gone)
         yield from _forget_keys(now)
         yield from checkpoints.forget()
@@ -77,6 +86,11 @@ class Housekeeping(Base):
         gone = sorted({*names} & {*(yield from self._unused().steps())})
         yield Query(Delete(t.queue).where(t.queue.c.name.in_(gone)))
         return gone
+
+
+def _ended_before(day: str) -> sa.Select[Any]:
+    r = t.run.c
+    return sa.select(r.job_id, r.scheduled_for).where(r.ended_at < day, r.state != "dead")
 
 
 def _forget_keys(now: str) -> Steps[None]:

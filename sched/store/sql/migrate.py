@@ -19,7 +19,7 @@ from rota.sched.store.transaction import Query, Steps
 from sqlalchemy import exc
 from sqlalchemy.schema import CreateIndex, CreateTable
 
-LATEST = "0003"
+LATEST = "0004"
 """The last migration in this package. `tables.py` describes its result."""
 
 TRIES = 4

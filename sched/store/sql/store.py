@@ -49,6 +49,7 @@ from rota.sched.store.sql.link import (
 )
 from rota.sched.store.sql.members import Members
 from rota.sched.store.sql.migrate import creation_sql, upgrade
+from rota.sched.store.sql.needs import Edges
 from rota.sched.store.sql.overdue import Overdue
 from rota.sched.store.sql.reading import Reading
 from rota.sched.store.sql.submit import Submits
@@ -66,6 +67,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.edits import Change
     from rota.sched.store.base import Statements
+    from rota.sched.store.common.waiters import Waiting
     from rota.sched.store.transaction import Transaction
     from rota.sched.store.user_writes import Patience
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -94,6 +96,7 @@ def _asked() -> Steps[set[str]]:
 
 class SqlStore(
     Submits,
+    Edges,
     Changes,
     HeldRuns,
     DeclaredSchedules,
@@ -335,3 +338,4 @@ def _begin(connection: sa.Connection) -> None:
 
 if TYPE_CHECKING:
     _: type[Statements] = SqlStore  # mypy checks that no statement is missing
+    _waiting: type[Waiting] = SqlStore

@@ -38,9 +38,9 @@ _OPTIONS: dict[str, Any] = {
 
 _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
-    **dict.fromkeys(("job_id", "id"), sa.String(36)),
+    **dict.fromkeys(("job_id", "id", "waiter", "member"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
-    "state": sa.String(20),
+    **dict.fromkeys(("state", "outcome"), sa.String(20)),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username"), sa.String(255)),
@@ -51,9 +51,10 @@ _TYPES = {
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
     "number": sa.BigInteger(),
     **dict.fromkeys(
-        ("attempt", "attempts", "losses", "audits", "missed", "runs_left", "version", "pid", "cap"), sa.Integer()
+        ("attempt", "attempts", "losses", "audits", "missed", "runs_left", "version", "pid", "cap", "place"),
+        sa.Integer(),
     ),
-    **dict.fromkeys(("catchup", "cancel_requested", "paused", "recurring", "held"), sa.Boolean()),
+    **dict.fromkeys(("catchup", "cancel_requested", "paused", "recurring", "held", "regardless"), sa.Boolean()),
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
     "expect": sa.Double(),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since"), sa.String(27)),
@@ -128,6 +129,16 @@ key = _table("key", "id", "job_id request until", "", sa.Index("rota_key_until",
 """Idempotency keys, under the id that `key_id` returns."""
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have an `expect`, with the fields of an `Expected`."""
+need = _table(
+    "need",
+    "waiter place member",
+    "regardless",
+    "outcome reason result checked_at",
+    sa.Index("rota_need_open", "outcome", "waiter", "place", "member"),
+    sa.Index("rota_need_member", "member"),
+    sa.Index("rota_need_checked", "checked_at"),
+)
+"""The edges between jobs and the jobs that they need. `sched/store/postgres/schema.sql` explains the columns."""
 
 queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
 handler = _table("handler", "name app", "queue args_schema options seen_at")

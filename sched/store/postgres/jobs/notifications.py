@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rota.sched.store.postgres.fragments import CANCEL_NOTE, SLOT_NOTE, WAKE_CHANNEL
+from rota.sched.store.optional import Needs
+from rota.sched.store.postgres.fragments import CANCEL_NOTE, NEEDS_NOTE, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.protocol import PATIENCE
 
@@ -28,7 +30,7 @@ AGAIN_SECONDS = 1.0
 """The pause before a new connection."""
 
 
-class Listening(Shared):
+class Listening(Shared, Needs):
     """Notifications, on a separate connection."""
 
     async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -62,6 +64,9 @@ class Listening(Shared):
     def _hear(self, note: str, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
         if note.startswith(CANCEL_NOTE):
             cancelled(note.removeprefix(CANCEL_NOTE))
+            return
+        if note.startswith(NEEDS_NOTE):
+            self.on_waiters(re.findall("[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", note))
             return
         if note == SLOT_NOTE:
             for scheduler in self.schedulers.values():

@@ -17,6 +17,7 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, NewJob, repetition
+from rota.sched.model.needs import NEVER
 from rota.sched.model.planning import first_due
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.outside_transaction import apart
@@ -253,7 +254,8 @@ CANCEL_JOB = f"""
 with gone as (delete from rota.job where id = %(id)s returning *),
 remembered as ({REMEMBER})
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0, next_run_at
+select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0,
+  case when policy ? 'needs' then scheduled_for else next_run_at end
 from gone returning 1
 """
 
@@ -404,6 +406,7 @@ def _store(
 ) -> Steps[dict[str, JobRef | Refused]]:
     """Stores jobs with distinct keys. Jobs that are missing from the result were not stored and need another try."""
     parts = {"keyed": any(job.key is not None for job in jobs), "recurring": now is not None}
+    parts["recurring"] |= any(job.policy.needs for job in jobs)  # a waiter has a due time of its own, too
     text = submit_text(**parts, new_queues=new_queues, always_wake=always_wake)
     rows = yield Query(text, _arrays(jobs, _given(**parts), now))
     answers: dict[str, JobRef | Refused] = {job_id: JobRef(job_id, duplicate=False) for job_id in _ids(rows)}
@@ -430,6 +433,6 @@ def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
     """The columns `_TIMING` of a job. `tick` is None if the store's clock sets it."""
     when = job.when
     if isinstance(when, Once):
-        return False, when.at, when.after or 0, None, None, None
+        return False, when.at, when.after or 0, None, NEVER if job.policy.needs else None, None
     first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)
     return True, first, 0, Jsonb(when.to_json()), due, mark

@@ -15,6 +15,7 @@ from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
 from rota.sched.model.attempts import COMMITTED
 from rota.sched.model.job import KEY_RECHECK_SECONDS
+from rota.sched.store.common.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -22,6 +23,7 @@ from rota.sched.store.transaction import Query, Steps, transaction
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rota.sched.store.common.waiters import Waiting
     from rota.sched.store.protocol import AsyncLink
 
 KEYS_AT_ONCE = 5_000
@@ -65,13 +67,16 @@ where name = 'retention'
 """
 
 
-async def drop_history(link: AsyncLink, keep: float) -> list[str]:
+async def drop_history(store: Waiting, link: AsyncLink, keep: float) -> list[str]:
     """Creates tables for the next days, and drops days that ended more than `keep` seconds ago, expired keys and old members."""
     while await link.run(_forget()) == KEYS_AT_ONCE:
         pass
-    lines, why = [], {}
-    for day in await link.run(old_days(keep)):
-        reason = await _drop(link, day)
+    await forget_edges(store, link)
+    lines, why, days = [], {}, await link.run(old_days(keep))
+    locked = (await settle_all(store, link)).locked if days else ()
+    needed = next((f"job {waiter} may need an outcome from it, and is locked" for waiter in locked), None)
+    for day in days:
+        reason = needed or await _drop(link, day)
         if reason is None:
             lines.append(f"history: day {day} ended more than {duration_text(keep)} ago: dropped")
         else:

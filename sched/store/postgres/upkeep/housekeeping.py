@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
@@ -32,8 +32,7 @@ from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_
 class Housekeeping:
     """Maintenance that each scheduler runs once a minute."""
 
-    @staticmethod
-    async def keep_house(link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
+    async def keep_house(self: Any, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
         """Corrects stored times, finds overdue schedules, and drops old history and unused queues. Returns lines for the log.
 
         Every scheduler corrects times, because only a host with the newest zone rules can apply them. If a scheduler dies
@@ -46,7 +45,7 @@ class Housekeeping:
         if not 0 <= since < RECENT_SECONDS:
             lines += await link.run(check_expected()) if expecting else []  # before old successes are dropped
             lines += await drop_queues(link, drop)
-            lines += await drop_history(link, keep)
+            lines += await drop_history(self, link, keep)
             lines += await link.run(drop_excess())
         return lines
 

@@ -1,0 +1,157 @@
+"""Jobs that wait for other jobs. Pure.
+
+A *waiter* is an ordinary job that is due NEVER and has `Policy.needs`. An *edge* ties it to each of its *members*. An edge is *open*
+until a scheduler has noted on it how the member ended. There is no counter: the waiter becomes due when it has no open edge.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from graphlib import CycleError, TopologicalSorter
+from itertools import islice
+from typing import Any, NamedTuple
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.storable import loads
+from rota.sched.model.attempts import NO_RESULT
+from rota.sched.model.results import NEVER_CAME, result_of
+
+NEVER = datetime(9999, 12, 30, tzinfo=UTC)
+"""The due time of a waiter."""
+MOST_MEMBERS = 100_000
+"""The most members of one submit, with those of its members."""
+DEEPEST = 50
+"""The most levels of `needs` within one submit."""
+ADDED = 2**31 - 1
+"""The place of every member that another member has added. It needs no lock to find."""
+UNKNOWN = "unknown"
+"""The outcome of a member of which the store has no trace."""
+OPEN = ("scheduled", "paused", "held", "waiting", "running", "retrying")
+"""The states of a member that has neither ended nor died."""
+MEMBER_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
+_NEEDS, _THROUGH = "it needs job ", ", which cannot run, because "
+
+
+class Edge(NamedTuple):
+    """place: the position of the member in `needs`. regardless: the waiter runs whatever the outcome is."""
+
+    waiter: str
+    place: int
+    member: str
+    regardless: bool
+
+
+class OpenEdge(NamedTuple):
+    """An open edge, and where its member is.
+
+    state: one of OPEN, or `dead`. None if the member has ended.
+    seconds: the time after which the member can end without another dispatch. None if it cannot.
+    """
+
+    waiter: str
+    place: int
+    member: str
+    regardless: bool
+    state: str | None
+    seconds: float | None
+
+    @property
+    def ended(self) -> bool:
+        return self.state is None or (self.regardless and self.state == "dead")
+
+
+class Failure(NamedTuple):
+    """A member that has ended without success, and whose waiter needs one."""
+
+    waiter: str
+    member: str
+    outcome: str
+    reason: str | None
+
+    @property
+    def why(self) -> str:
+        """The reason that history records for the waiter."""
+        if self.outcome == UNKNOWN:
+            return f"{_NEEDS}{self.member}, whose outcome is unknown: its history was deleted"
+        reason = self.reason or self.outcome
+        if reason.startswith(_NEEDS):  # along a chain, each reason would repeat all earlier ones
+            return f"{_NEEDS}{self.member}{_THROUGH}{reason.partition(_THROUGH)[2] or reason}"
+        reason = reason if reason.startswith(self.outcome) else f"{self.outcome}: {reason}"
+        return f"{_NEEDS}{self.member}, which {'has' if self.outcome == 'expired' else 'was'} {reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class BatchMember:
+    """A job that another job needs, as `ctx.members` and `Client.members` list it.
+
+    job_id: the member's id.
+    state: `succeeded`, `dead`, `cancelled`, `expired` or `discarded`. `unknown` if its history was deleted before a scheduler had read
+        it. Until it ends: `scheduled`, `paused`, `held`, `waiting`, `running` or `retrying`.
+    reason: why it has not succeeded, or why its result is missing.
+    """
+
+    job_id: str
+    state: str
+    reason: str | None = None
+    _result: str | None = field(default=None, repr=False)
+
+    @classmethod
+    def stored(cls, job_id: str, state: str, reason: str | None, result: str | None) -> BatchMember:
+        """`result` is JSON text."""
+        return cls(job_id, state, reason or (NEVER_CAME if result == NO_RESULT else None), result)
+
+    @property
+    def succeeded(self) -> bool:
+        """Whether its state is `succeeded`."""
+        return self.state == "succeeded"
+
+    @property
+    def result(self) -> Any:
+        """What its handler has returned, as JSON values. Raises RunFailed unless it has succeeded, and ResultLost as `Client.wait`."""
+        if self.state in OPEN:
+            raise Refused(f"job {self.job_id} has no result yet, because it is {self.state}: use `Client.wait`")
+        return result_of(self.job_id, self.state, self.reason, self._result and loads(self._result))
+
+
+def listed(needs: Any) -> list[Any]:
+    """The items of `needs`. Raises UsageError unless it is a list of few enough, without reading an endless one to its end."""
+    if not isinstance(needs, Iterable) or isinstance(needs, str | bytes | Mapping):
+        raise UsageError(f"needs is {quoted(needs)}: give a list of handler.call(...) or of stored jobs")
+    items = list(islice(needs, MOST_MEMBERS + 1))
+    check_size(len(items))
+    return items
+
+
+def check_size(members: int, depth: int = 0) -> None:
+    """Raises UsageError if one submit has too many members, or nests them too deeply."""
+    if members > MOST_MEMBERS:
+        remedy = "submit several batches, and one job that needs their last steps"
+        raise UsageError(f"needs has more than {MOST_MEMBERS} members, which is the limit: {remedy}")
+    if depth >= DEEPEST:
+        remedy = "submit the steps one by one, and give the reference of each in the needs of the next"
+        raise UsageError(f"needs is nested more than {DEEPEST} times, which is the limit: {remedy}")
+
+
+def is_waiting(policy: object) -> bool:
+    """Whether the stored policy of a job shows that it still waits for its members."""
+    return isinstance(policy, dict) and "needs" in policy
+
+
+def refuse_cycles(edges: Iterable[Edge]) -> None:
+    """Raises Refused if jobs would wait for each other."""
+    edges = list(edges)
+    waiters, graph = {edge.waiter for edge in edges}, TopologicalSorter[str]()
+    for edge in edges:
+        if edge.member in waiters:
+            graph.add(edge.waiter, edge.member)
+    try:
+        graph.prepare()
+    except CycleError as error:
+        cycle = error.args[1][::-1]
+        named = " needs ".join([*cycle[:3], "...", *cycle[-2:]] if len(cycle) > 6 else cycle)
+        raise Refused(
+            f"needs would form a cycle, in which no job could start: job {named}. Leave one out, or give it another key"
+        ) from None

@@ -1,0 +1,177 @@
+"""Decides when a scheduler looks at the jobs that wait for other jobs (`sched/store/common/waiters.py`).
+
+The end of a run tells nobody, so it costs a member no more than any other job. But no run ends soon unless a scheduler has
+dispatched it. So a scheduler *watches* the waiters of the jobs that it dispatches: it looks at once, and then with growing pauses.
+This is only a hint, and dies with the process. The truth is a sweep, which reads a page of all open edges each second, in turns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import logging
+import math
+import time
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from rota.sched.member.lifecycle import set_within, until_first
+from rota.sched.store.common import waiters as edges
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
+
+    from rota.sched.model.attempts import Dispatch
+    from rota.sched.model.needs import OpenEdge
+    from rota.sched.store.common.waiters import Place, Settled, Waiting
+    from rota.sched.store.protocol import AsyncLink
+
+log = logging.getLogger(__name__)
+
+SWEEP_SECONDS = 1.0
+"""The pause between two steps of the sweep. It is up to five seconds while the store is quiet."""
+SHARE, LONGEST = 0.2, 0.1
+"""The pause between two looks at a waiter is this share of the time since the first, and at most LONGEST seconds."""
+LOOKS = 2000
+"""The pauses grow beyond LONGEST if there would be more looks a second than this."""
+AT_ONCE = 100
+"""The most waiters of one look. They share a page of edges."""
+BUSY = 20
+"""After a look at this many waiters, the scheduler rests for twice as long as the look took."""
+LATEST = 100
+"""Each step of a long sweep also reads this many edges of the latest waiters, because their notification may not arrive."""
+
+
+class Waiters:
+    """The duty of one scheduler. `settled` hears of each waiter that becomes due or is cancelled."""
+
+    def __init__(self, store: Waiting, link: AsyncLink, settled: Callable[[Settled], None]) -> None:
+        self._store, self._link, self._settled = store, link, settled
+        self._any = True
+        """Whether the store may have an open edge. Without one, dispatches cost nothing."""
+        self._left: list[str] = []
+        """Jobs that were dispatched or cancelled, and whose waiters are not known yet."""
+        self._since: dict[str, float] = {}
+        """The time of the first look at each watched waiter."""
+        self._at: dict[str, float] = {}
+        self._heap: list[tuple[float, str]] = []
+        """The time of the next look at each. An entry of the heap that differs from `_at` is outdated."""
+        self._wake = asyncio.Event()
+        self._running = False
+
+    def dispatched(self, runs: Sequence[Dispatch]) -> None:
+        if self._any and runs and self._running:
+            self._left += [run.job_id for run in runs]
+            self._wake.set()
+
+    def watch(self, waiters: Iterable[str]) -> None:
+        """Looks at these waiters soon."""
+        now = time.monotonic()
+        for waiter in waiters:
+            self._any = True
+            self._plan(waiter, now, 0.0)
+            self._wake.set()
+
+    def _plan(self, waiter: str, now: float, seconds: float | None) -> None:
+        """Plans a look for when a member can end, which is in `seconds`. None looks at once."""
+        age = now - self._since.setdefault(waiter, now)
+        at = now if seconds is None else now + max(seconds, min(age * SHARE, max(LONGEST, len(self._at) / LOOKS)))
+        if at < self._at.get(waiter, math.inf):
+            self._at[waiter] = at
+            heapq.heappush(self._heap, (at, waiter))
+
+    async def run(self, pause: Callable[[float], Awaitable[None]]) -> None:
+        """Works until it is cancelled. `pause` sleeps between the steps of the sweep."""
+        self._running = True
+        try:
+            await until_first(self._follow(), self._sweep(pause))
+        finally:
+            self._running = False
+
+    async def _follow(self) -> None:
+        while True:
+            self._wake.clear()
+            began = time.monotonic()
+            try:
+                looked = await self._look()
+            except Exception as error:  # noqa: BLE001 - an edited row must not stop claims
+                log.warning("needs: %s", error)
+                self._left.clear()
+                await asyncio.sleep(SWEEP_SECONDS)
+                continue
+            if looked >= BUSY:
+                await asyncio.sleep(2 * (time.monotonic() - began))
+            if not self._heap:
+                await self._wake.wait()
+            elif (seconds := self._heap[0][0] - time.monotonic()) > 0:
+                await set_within(self._wake, seconds)
+            else:
+                await asyncio.sleep(0)
+
+    async def _look(self) -> int:
+        """Looks at the waiters whose time has come. Returns the number of them and of the dispatched jobs."""
+        left, self._left = self._left, []
+        if left:
+            self.watch(await self._link.run(edges.waiting_for(self._store, left)))
+        due, now = list[str](), time.monotonic()
+        while self._heap and self._heap[0][0] <= now and len(due) < AT_ONCE:
+            at, waiter = heapq.heappop(self._heap)
+            if self._at.get(waiter) == at:
+                del self._at[waiter]
+                due.append(waiter)
+        try:
+            if due:
+                each = edges.PAGE // len(due)
+                await self._act(await self._link.run(edges.look(self._store, due, each)), each)
+        finally:
+            for waiter in due:
+                if waiter not in self._at:
+                    self._since.pop(waiter, None)
+        return len(left) + len(due)
+
+    async def _act(self, found: Sequence[OpenEdge], each: int) -> bool:
+        """Settles the members that have ended, and watches the waiters of those that can end. Returns whether any had ended.
+
+        each: the most edges that were read of one waiter.
+        """
+        ended = [edge for edge in found if edge.ended]
+        done = await self._link.run(edges.settle(self._store, ended)) if ended else edges.Settled()
+        if done.released or done.cancelled:
+            self._settled(done)
+        if done.cancelled:
+            self._left += done.cancelled
+            self._wake.set()
+        soonest: dict[str, float] = {}
+        for edge in found:
+            if (seconds := 0.0 if edge.ended else edge.seconds) is not None:
+                soonest[edge.waiter] = min(seconds, soonest.get(edge.waiter, math.inf))
+        counts, now = Counter(edge.waiter for edge in ended), time.monotonic()
+        for waiter in soonest.keys() - done.released:
+            # More have probably ended. If the edges stay open, because their results are late, this must not spin.
+            behind = counts[waiter] > each / 2 and waiter not in done.locked and done.noted
+            self._plan(waiter, now, None if behind else soonest[waiter])
+        return bool(done.noted)
+
+    async def _sweep(self, pause: Callable[[float], Awaitable[None]]) -> None:
+        """The first turn has no pauses, because the hints of the former scheduler are lost. Neither has one that finds work."""
+        after: Place | None = None
+        first = True
+        while True:
+            began, worked = time.monotonic(), False
+            try:
+                if after is not None and not first:
+                    await self._act(await self._link.run(edges.sweep(self._store, None, LATEST)), LATEST)
+                found = await self._link.run(edges.sweep(self._store, after or edges.START))
+                self._any = bool(found or after or self._since)
+                worked = await self._act(found, edges.PAGE)
+                after = edges.next_place(found)
+                first = first and after is not None
+            except Exception as error:  # noqa: BLE001 - an edited row must not stop claims
+                log.warning("needs: %s", error)
+                first, after = True, None
+            if self._heap:
+                self._wake.set()
+            if after is not None and (first or worked):
+                await asyncio.sleep(2 * (time.monotonic() - began))
+            else:
+                await pause(SWEEP_SECONDS)

@@ -1,0 +1,182 @@
+"""Stores jobs together with the jobs that they need (`sched/model/needs.py`). Every store uses this, and provides the statements.
+
+Waiter, members and edges are stored in one transaction, so a batch is never half known. A waiter comes before its members: if it
+is a duplicate, they are not stored again.
+
+A member adds members in the transaction of its own end, without a lock on the waiter. Its own edge keeps the waiter waiting until
+then, and a scheduler that has seen this end also sees the new edges in its next statement.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol
+
+from rota.sched.base.errors import NotFound, NotMigrated, Refused, UsageError
+from rota.sched.base.ids import id_range
+from rota.sched.model.access import Sender
+from rota.sched.model.job import JobRef, NewJob
+from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
+from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.transaction import Transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping, Sequence
+
+    from rota.sched.store.protocol import Requests
+    from rota.sched.store.transaction import Steps
+
+PORTION = 1000
+"""The most members that one statement stores."""
+
+
+class Submitting(Finding, Protocol):
+    """The statements that a store provides for `submit_jobs`."""
+
+    def submit(
+        self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+    ) -> Transaction[list[JobRef | Refused]]:
+        """As in `Requests`. A job with `Policy.needs` is due NEVER."""
+
+    def has_edge_table(self) -> Steps[bool]:
+        """Whether the store has had the migration for `needs`."""
+
+    def with_edges(self, waiters: Sequence[str]) -> Steps[set[str]]:
+        """Those of these jobs that have edges."""
+
+    def unfit(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
+        """Those of these ids that are not of a job that runs once: each is UNKNOWN or `schedule`."""
+
+    def edges_to(self, members: Sequence[str]) -> Steps[list[Edge]]:
+        """The edges of these members, open or not."""
+
+    def lock_edges(self) -> Steps[None]:
+        """Waits for other transactions that call this."""
+
+    def add_edges(self, edges: Sequence[Edge]) -> Steps[None]:
+        """Stores edges, and tells the schedulers of their waiters."""
+
+
+def submit_jobs(
+    store: Requests, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+) -> Transaction[list[JobRef | Refused]]:
+    """`Requests.submit` for jobs that may have members. The transaction raises Refused if a member cannot be stored."""
+    if not any(job.needs or job.joins for job in jobs):
+        return store.submit(jobs, repeated=repeated, own_transaction=own_transaction)
+    able = keeping_needs(store)
+    return Transaction("submit", lambda: _Submit(able, repeated, own_transaction).all(jobs), pinned=True)
+
+
+def keeping_needs(store: object) -> Any:
+    """Returns the store. Raises UsageError if it cannot keep jobs waiting for others."""
+    if not getattr(store, "keeps_needs", False):
+        raise UsageError("this store cannot keep a job waiting for others: leave out needs, or use a store of Rota")
+    return store
+
+
+def check_migrated(store: Submitting) -> Steps[None]:
+    if not (yield from store.has_edge_table()):
+        raise NotMigrated("the store has no table for needs yet: run `rota migrate`, and then grant the rights again")
+
+
+@dataclass
+class _Submit:
+    """One submit. `refs` has the answer for each new job by its id, and `stored` the id for each text that names a stored job."""
+
+    store: Submitting
+    repeated: bool
+    own_transaction: bool
+    refs: dict[str, JobRef | Refused] = field(default_factory=dict)
+    stored: dict[tuple[str, str | None], str] = field(default_factory=dict)
+
+    def all(self, jobs: Sequence[NewJob]) -> Steps[list[JobRef | Refused]]:
+        yield from check_migrated(self.store)
+        if self.repeated:
+            done = yield from self.store.with_edges([job.id for job in jobs if job.needs])
+            self.refs = {job_id: JobRef(job_id, duplicate=False) for job_id in done}
+        waiters, level = list[NewJob](), (yield from self._store(jobs))
+        while level:
+            waiters += level
+            members = [each for job in level for each in job.needs if isinstance(each, NewJob)]
+            level = yield from self._store(members)
+            for member in members:
+                if isinstance(answer := self.refs[member.id], Refused):
+                    raise type(answer)(f"needs, a call of {member.handler}: {answer}")
+        yield from self._find(waiters)
+        edges = [edge for job in waiters for edge in self._edges(job)]
+        added = yield from self._added([job for job in jobs if job.joins and isinstance(self.refs[job.id], JobRef)])
+        known = {ref.id for ref in self.refs.values() if isinstance(ref, JobRef) and ref.duplicate}
+        if known := known.union(self.stored.values()).intersection(edge.member for edge in (*edges, *added)):
+            yield from self._check_known(known, [*edges, *added], {edge.waiter for edge in added})
+        yield from self.store.add_edges([*edges, *added])
+        return [self.refs[job.id] for job in jobs]
+
+    def _store(self, jobs: Iterable[NewJob]) -> Steps[list[NewJob]]:
+        """Stores the jobs that have no answer yet. Returns the new waiters among them."""
+        new = list({job.id: job for job in jobs if job.id not in self.refs}.values())
+        for n in range(0, len(new), PORTION):
+            some = new[n : n + PORTION]
+            submit = self.store.submit(some, repeated=self.repeated, own_transaction=self.own_transaction)
+            self.refs.update(zip((job.id for job in some), (yield from submit.steps()), strict=True))
+        return [job for job in new if job.needs and self.refs[job.id] == JobRef(job.id, duplicate=False)]
+
+    def _find(self, waiters: Iterable[NewJob]) -> Steps[None]:
+        """Finds the members that are given as text. An AMQP user needs the right to change them, because it can cancel them."""
+        texts = {(each, job.submitter): None for job in waiters for each in job.needs if isinstance(each, str)}
+        for text, user in texts:
+            span = id_range(text)
+            if user is None and span and span.low == text:  # `_check_known` looks for all of these at once
+                self.stored[text, user] = text
+                continue
+            try:
+                sender = None if user is None else Sender(user, ["change"])
+                self.stored[text, user] = yield from find_job(self.store, text, sender)
+            except Refused as error:
+                raise type(error)(f"needs: {error}") from None
+
+    def _id(self, member: NewJob | str, user: str | None) -> str:
+        if isinstance(member, str):
+            return self.stored[member, user]
+        ref = self.refs[member.id]
+        assert isinstance(ref, JobRef)
+        return ref.id
+
+    def _edges(self, job: NewJob) -> list[Edge]:
+        members = dict.fromkeys(self._id(each, job.submitter) for each in job.needs)
+        return [Edge(job.id, place, member, job.policy.needs == "end") for place, member in enumerate(members)]
+
+    def _added(self, jobs: Sequence[NewJob]) -> Steps[list[Edge]]:
+        """The edges of jobs that a member adds to all of its waiters."""
+        if not jobs:
+            return []
+        adders, ids = {str(job.joins) for job in jobs}, [self._id(job, None) for job in jobs]
+        there = yield from self.store.edges_to([*adders, *ids])
+        own: Mapping[str, list[Edge]] = {adder: [] for adder in adders}
+        for edge in there:
+            own.get(edge.member, []).append(edge)
+        if lonely := next((adder for adder in adders if not own[adder]), None):
+            raise Refused(f"no job needs job {lonely}, so it cannot add members: use ctx.follow for a job of its own")
+        edges = {
+            (edge.waiter, job_id): edge._replace(place=ADDED, member=job_id)
+            for job, job_id in zip(jobs, ids, strict=True)
+            for edge in own[str(job.joins)]
+        }
+        for edge in there:
+            edges.pop((edge.waiter, edge.member), None)
+        return list(edges.values())
+
+    def _check_known(self, known: Collection[str], edges: list[Edge], joined: set[str]) -> Steps[None]:
+        """Checks the members that were stored before. Only they can be schedules, be missing, or close a cycle."""
+        for job_id, what in (yield from self.store.unfit(sorted(known))).items():
+            if what == UNKNOWN:
+                raise NotFound(f"needs: there is no job {job_id}, or its history is gone: submit it, or leave it out")
+            raise Refused(f"needs: job {job_id} is a schedule, which has many runs: give jobs that run once")
+        if joined:  # two batches could add each other's last step
+            yield from self.store.lock_edges()
+        seen = set(joined)
+        while joined:
+            above = yield from self.store.edges_to(sorted(joined))
+            edges += above
+            joined = {edge.waiter for edge in above} - seen
+            seen |= joined
+        refuse_cycles(edges)

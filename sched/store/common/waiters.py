@@ -1,0 +1,196 @@
+"""Notes how members have ended, and lets their waiters go (`sched/model/needs.py`). Every store uses this, and provides the statements.
+
+A look only reads. If it finds members that have ended, `settle` locks their waiters, notes the outcomes, and asks in a later
+statement for open edges. So several schedulers can look at the same waiter, and any of them can die at any point.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember
+from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.submit_needs import Submitting, check_migrated
+from rota.sched.store.transaction import Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping, Sequence
+
+    from rota.sched.model.needs import Failure, OpenEdge
+    from rota.sched.store.protocol import AsyncLink
+    from rota.sched.store.views import Row
+
+PAGE = 1000
+"""The most edges of one step of a sweep, and the most members of one page."""
+RESULT_PAGE = 200
+"""The most members of a page with results, which have up to 64 kB each."""
+RECHECK_SECONDS = 86_400.0
+"""Housekeeping looks this often whether a waiter is still there, also in history. Otherwise it deletes its edges."""
+NAMED = 5
+"""The most dead members that the progress names."""
+
+Place = tuple[str, int, str]
+"""The key of an edge: waiter, place and member."""
+START: Place = ("00000000-0000-0000-0000-000000000000", -1, "00000000-0000-0000-0000-000000000000")
+
+
+class Waiting(Submitting, Protocol):
+    """The statements that a store provides for waiters."""
+
+    def waiting_for(self, members: Sequence[str]) -> Steps[list[str]]:
+        """The waiters that have an open edge to one of these jobs."""
+
+    def first_open(self, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+        """The first open edges of each waiter."""
+
+    def open_after(self, after: Place | None, most: int) -> Steps[list[OpenEdge]]:
+        """The open edges that follow a key, in order. With None, the last ones, which are those of the latest waiters."""
+
+    def lock_waiters(self, ids: Sequence[str]) -> Steps[dict[str, bool]]:
+        """Locks the jobs that still wait, and says for each job whether it does. Leaves out those that another transaction has locked."""
+
+    def note_ends(self, edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
+        """Copies outcome, reason and result of members to their edges. Returns how many edges it has closed, and the failures.
+
+        An edge stays open while the result of a `ctx.transaction()` may still arrive.
+        """
+
+    def still_open(self, waiters: Sequence[str]) -> Steps[set[str]]:
+        """Those of these waiters that have an open edge."""
+
+    def reopen(self, waiters: Sequence[str]) -> Steps[set[str]]:
+        """Opens the edges of members that were noted as dead, and are dead no more. Returns their waiters."""
+
+    def release(self, waiters: Sequence[str]) -> Steps[None]:
+        """Makes locked waiters ordinary jobs, which are due now or at their own time. Workers of 0.2.0 do not know `Policy.needs`."""
+
+    def give_up(self, reasons: Mapping[str, str]) -> Steps[None]:
+        """Cancels locked waiters."""
+
+    def member_rows(self, after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
+        """The members of a waiter that follow a key: place, id, state, reason, and the result as JSON text."""
+
+    def member_states(self, waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+        """For each state, the number of a waiter's members, and the ids of the first."""
+
+    def unchecked(self, seconds: float, most: int) -> Steps[list[str]]:
+        """Waiters that housekeeping has not looked at for this time."""
+
+    def checked(self, waiters: Sequence[str]) -> Steps[None]:
+        """Notes that housekeeping has looked at these waiters."""
+
+    def drop_edges(self, waiters: Sequence[str], most: int) -> Steps[None]:
+        """Deletes about `most` edges of these waiters. The first edge of each goes last, because `unchecked` reads it."""
+
+
+class Settled(NamedTuple):
+    """The waiters that have become due, those that were cancelled, and those that another transaction has locked.
+
+    noted: the number of edges that were closed.
+    """
+
+    released: Collection[str] = ()
+    cancelled: Collection[str] = ()
+    locked: Collection[str] = ()
+    noted: int = 0
+
+
+@transaction(pinned=True, generic=True, single=True, again=True, reads=True)
+def waiting_for(store: Waiting, members: Sequence[str]) -> Steps[list[str]]:
+    return (yield from store.waiting_for(members))
+
+
+@transaction(pinned=True, generic=True, single=True, again=True, reads=True)
+def look(store: Waiting, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+    return (yield from store.first_open(waiters, each))
+
+
+@transaction(pinned=True, generic=True, single=True, again=True, reads=True)
+def sweep(store: Waiting, after: Place | None, most: int = PAGE) -> Steps[list[OpenEdge]]:
+    """Finds nothing in a store that has not been migrated."""
+    return (yield from store.open_after(after, most)) if (yield from store.has_edge_table()) else []
+
+
+@transaction(pinned=True, generic=True, again=True)
+def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
+    """Notes the outcomes of members that a look has found ended. Releases or cancels the waiters that this decides."""
+    ids = sorted({edge.waiter for edge in ended})
+    waits = yield from store.lock_waiters(ids)
+    noted, failures = yield from store.note_ends([edge for edge in ended if edge.waiter in waits])
+
+    reasons = {each.waiter: each.why for each in reversed(failures) if waits[each.waiter]}
+    if reasons:
+        yield from store.give_up(reasons)
+    free = {waiter for waiter, waiting in waits.items() if waiting} - reasons.keys()
+    if free:
+        free -= yield from store.still_open(sorted(free))
+    if lenient := sorted(free & {edge.waiter for edge in ended if edge.regardless}):
+        free -= yield from store.reopen(lenient)
+        free -= yield from store.still_open(lenient)  # a redriven member may have added members
+    if free:
+        yield from store.release(sorted(free))
+    return Settled(free, reasons.keys(), set(ids) - waits.keys(), noted)
+
+
+def next_place(edges: Sequence[OpenEdge]) -> Place | None:
+    """Where a sweep continues. None at its end."""
+    return edges[-1][:3] if len(edges) == PAGE else None
+
+
+async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
+    """Sweeps all open edges once. History may be dropped afterwards, unless a waiter was locked."""
+    done: list[Settled] = []
+    after: Place | None = START
+    while after is not None:
+        edges = await link.run(sweep(store, after))
+        if ended := [edge for edge in edges if edge.ended]:
+            done.append(await link.run(settle(store, ended)))
+        after = next_place(edges)
+    return Settled(
+        [waiter for each in done for waiter in each.released],
+        [waiter for each in done for waiter in each.cancelled],
+        [waiter for each in done for waiter in each.locked],
+    )
+
+
+async def forget_edges(store: Waiting, link: AsyncLink) -> None:
+    """Deletes the edges of waiters that have left history."""
+    while await link.run(_forget(store)):
+        pass
+
+
+@transaction(pinned=True)
+def _forget(store: Waiting) -> Steps[bool]:
+    old = (yield from store.unchecked(RECHECK_SECONDS, 250)) if (yield from store.has_edge_table()) else []
+    if not old:
+        return False
+    gone = {job_id for job_id, what in (yield from store.unfit(old)).items() if what == UNKNOWN}
+    yield from store.checked([job_id for job_id in old if job_id not in gone])
+    yield from store.drop_edges(sorted(gone), 5 * PAGE)
+    return True
+
+
+@transaction(pinned=True, reads=True)
+def members(
+    store: Waiting, job: str, after: Place | None, *, results: bool = True
+) -> Steps[tuple[list[BatchMember], Place | None]]:
+    """A page of the members of a job, and the key after which the next page begins. Raises NotFound for an unknown job."""
+    if after is None:
+        yield from check_migrated(store)
+        after = ((yield from find_job(store, job)), *START[1:])
+    most = RESULT_PAGE if results else PAGE
+    rows = yield from store.member_rows(after, most, results=results)
+    rest = (after[0], rows[-1][0], rows[-1][1]) if len(rows) == most else None
+    return [BatchMember.stored(*row[1:]) for row in rows], rest
+
+
+def progress(store: Waiting, waiter: str) -> Steps[Row]:
+    """The `needs` of a `JobView`."""
+    found = yield from store.member_states(waiter, NAMED)
+    first: Iterable[str] = (found[state][1][0] for state in reversed(OPEN) if state in found)
+    return {
+        "members": sum(count for count, _ in found.values()),
+        "states": {state: count for state, (count, _) in sorted(found.items())},
+        "dead": found.get("dead", (0, []))[1],
+        "open": list(first),
+    }

@@ -1,0 +1,268 @@
+"""Statements for jobs that wait for jobs (`sched/store/common/submit_needs.py` and `waiters.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.model.attempts import NO_RESULT
+from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge
+from rota.sched.store.postgres.fragments import (
+    JOB_TO_HISTORY,
+    NEEDS_NOTE,
+    RESULT_MAY_COME,
+    SAME_JOB,
+    WAKE_CHANNEL,
+    array,
+    late,
+    quoted,
+    text_array,
+)
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rota.sched.store.common.waiters import Place
+
+_AT_ONCE = 10_000
+"""The most edges or ids in one statement."""
+_IN_A_NOTE = 200
+"""The most ids in one notification, which has less than 8,000 bytes."""
+
+_IDS = "unnest(%(ids)s::uuid[]) x(id)"
+_KEY = "e.waiter, e.place, e.member"
+_AFTER = f"({_KEY}) > (%(waiter)s::uuid, %(place)s::int, %(member)s::uuid)"
+_RUN = "left join lateral (select state, retry_at from rota.run r where r.job_id = e.member limit 1) r on true"
+_NO_RUN = """(select case when j.paused then 'paused' else 'scheduled' end from rota.job j where j.id = e.member),
+    (select 'dead' from rota.dead d where d.job_id = e.member limit 1)"""
+_STATE = f"coalesce((select r.state from rota.run r where r.job_id = e.member limit 1), {_NO_RUN})"
+"""The state of the member of edge `e`. Null if it has ended. It is one statement, because a job moves between the tables."""
+_PAST = "from rota.history h where h.job_id = e.member order by h.ended_at desc limit 1"
+_DEATH = "(select d.reason from rota.dead d where d.job_id = e.member limit 1)"
+
+ADD = """
+insert into rota.need (waiter, place, member, regardless, checked_at)
+select *, case when place = 0 then clock_timestamp() end
+from unnest(%s::uuid[], %s::int[], %s::uuid[], %s::boolean[]) x(waiter, place, member, regardless) on conflict do nothing
+"""
+TELL = f"select count(pg_notify('{WAKE_CHANNEL}', '{NEEDS_NOTE}' || ids)) from unnest(%s::text[]) x(ids)"
+
+# Once a schedule has ended, only the number of its runs tells it from a job that ran once.
+UNFIT = f"""
+select id::text, case when runs = 0 then '{UNKNOWN}' else 'schedule' end from (
+  select x.id, coalesce((select 1 + (j.schedule is not null)::int from rota.job j where j.id = x.id), (select count(*) from (
+    select from rota.run r where r.job_id = x.id union all select from rota.dead d where d.job_id = x.id
+    union all select from rota.history h where h.job_id = x.id limit 2) y)) as runs
+  from {_IDS} offset 0) x
+where runs <> 1
+"""
+
+
+def _of_each(where: str, rest: str) -> str:
+    """SQL for the edges `e` of each id. The planner cannot turn this into a scan of a whole index."""
+    return f"{_IDS} cross join lateral (select * from rota.need e where {where} {rest}) e"
+
+
+def _open(edges: str) -> str:
+    return f"""
+select e.waiter::text, e.place, e.member::text, e.regardless, coalesce(r.state, {_NO_RUN}),
+  case when r.state <> 'held' then greatest(extract(epoch from r.retry_at - clock_timestamp())::float8, 0) end
+from {edges} {_RUN}
+"""
+
+
+WITH_EDGES = f"select e.waiter::text from {_of_each('e.waiter = x.id', 'limit 1')}"
+EDGES_TO = (
+    f"select e.waiter::text, e.place, e.member::text, e.regardless from {_of_each('e.member = x.id', 'offset 0')}"
+)
+WAITING_FOR = f"select distinct e.waiter::text from {_of_each('e.member = x.id', 'offset 0')} where e.outcome is null"
+_ITS_OPEN = "e.waiter = x.id and e.outcome is null"
+STILL_OPEN = f"select e.waiter::text from {_of_each(_ITS_OPEN, 'limit 1')}"
+FIRST_OPEN = _open(_of_each(_ITS_OPEN, "order by e.place, e.member limit %(each)s"))
+_ALL_OPEN = "select * from rota.need e where e.outcome is null"
+OPEN_AFTER = _open(f"({_ALL_OPEN} and {_AFTER} order by {_KEY} limit %(most)s) e") + f"order by {_KEY}"
+LAST_OPEN = _open(f"({_ALL_OPEN} order by e.waiter desc, e.place desc, e.member desc limit %(most)s) e")
+
+LOCK = f"""
+select x.id::text, (select true from rota.job j where j.id = x.id and j.policy ? 'needs' for update skip locked),
+  (select j.policy ? 'needs' from rota.job j where j.id = x.id)
+from {_IDS}
+"""
+
+NOTE = f"""
+with x as materialized (
+  select {_KEY}, h.result,
+    coalesce(h.outcome, case coalesce({_STATE}, '') when '' then '{UNKNOWN}' when 'dead' then 'dead' end) as outcome,
+    case when h.outcome is null then {_DEATH} else h.reason end as reason
+  from unnest(%s::uuid[], %s::int[], %s::uuid[]) e(waiter, place, member)
+  left join lateral (select outcome, reason, result, ended_at, owner {_PAST}) h on true
+  where (h.result = '{NO_RESULT}' and {RESULT_MAY_COME}) is not true
+),
+noted as (
+  update rota.need e set outcome = x.outcome, reason = x.reason, result = x.result from x
+  where ({_KEY}) >= (x.waiter, x.place, x.member) and ({_KEY}) <= (x.waiter, x.place, x.member)
+    and e.outcome is null and x.outcome is not null and (e.regardless or x.outcome <> 'dead')
+  returning e.waiter, e.place, e.member, e.regardless, e.outcome, e.reason
+)
+select n, waiter::text, member::text, outcome, reason
+from (select count(*)::int as n from noted) total left join noted on outcome <> 'succeeded' and not regardless order by place
+"""
+
+REOPEN = """
+update rota.need e set outcome = null, reason = null
+where e.waiter = any(%(ids)s::uuid[]) and e.outcome = 'dead' and (select true from rota.dead d where d.job_id = e.member limit 1) is null
+returning e.waiter::text
+"""
+
+# Claims may pass the due time before the commit, so the notification has it.
+RELEASE = f"""
+with due as (
+  update rota.job j set policy = nullif(j.policy - 'needs', '{{}}'), next_run_at = greatest(j.scheduled_for, clock_timestamp())
+  from {_IDS} where {SAME_JOB} returning j.next_run_at
+)
+select pg_notify('{WAKE_CHANNEL}', {late("min(next_run_at)", "true")}) from due
+"""
+
+GIVE_UP = f"""
+with gone as (delete from rota.job j using unnest(%s::uuid[], %s::text[]) x(id, why) where {SAME_JOB} returning j.*, x.why)
+insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
+select clock_timestamp(), id, scheduled_for, 'cancelled', why, {JOB_TO_HISTORY}, 0, 0, scheduled_for from gone
+"""
+
+MEMBERS = f"""
+select e.place, e.member::text, coalesce(e.state, h.outcome, '{UNKNOWN}'),
+  coalesce(e.reason, h.reason, case when e.state = 'dead' then {_DEATH} end),
+  case when %(results)s then coalesce(e.result, h.result)::text end
+from (
+  select e.*, coalesce(e.outcome, {_STATE}) as state from rota.need e
+  where e.waiter = %(waiter)s and {_AFTER} order by e.place, e.member limit %(most)s) e
+left join lateral (select * from (select outcome, reason, result {_PAST}) h where e.state is null) h on true
+order by e.place, e.member
+"""
+STATES = f"""
+select state, count(*)::int, (array_agg(member::text order by place, member) filter (where state <> 'succeeded'))[:%(named)s] from (
+  select e.place, e.member, coalesce(e.outcome, {_STATE}, (select outcome {_PAST}), '{UNKNOWN}') as state
+  from rota.need e where e.waiter = %(waiter)s offset 0) e
+group by state
+"""
+
+UNCHECKED = """
+select waiter::text from rota.need where checked_at < (select clock_timestamp() - make_interval(secs => %s))
+order by checked_at limit %s for update skip locked
+"""
+CHECKED = "update rota.need set checked_at = clock_timestamp() where waiter = any(%(ids)s::uuid[]) and place = 0"
+DROP = f"""
+delete from rota.need where ctid = any(array(
+  select e.ctid from {_IDS} cross join lateral (
+    select ctid from rota.need e where e.waiter = x.id order by e.place desc, e.member desc limit %(most)s) e limit %(most)s))
+"""
+
+
+def _by_ids(statement: str, ids: Sequence[str], **more: Any) -> Steps[list[Any]]:
+    rows = []
+    for n in range(0, len(ids), _AT_ONCE):
+        rows += yield Query(statement, {"ids": text_array(ids[n : n + _AT_ONCE]), **more})
+    return rows
+
+
+def _ids(statement: str, ids: Sequence[str]) -> Steps[set[str]]:
+    return {job_id for (job_id,) in (yield from _by_ids(statement, ids))}
+
+
+def _place(after: Place) -> dict[str, Any]:
+    return dict(zip(("waiter", "place", "member"), after, strict=True))
+
+
+class Edges:
+    """The table `need`."""
+
+    keeps_needs = True
+    _has_edge_table = False
+
+    def has_edge_table(self) -> Steps[bool]:
+        if not self._has_edge_table:
+            ((self._has_edge_table,),) = yield Query("select to_regclass('rota.need') is not null")
+        return self._has_edge_table
+
+    @staticmethod
+    def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
+        return _ids(WITH_EDGES, waiters)
+
+    @staticmethod
+    def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
+        return dict((yield from _by_ids(UNFIT, ids)))
+
+    @staticmethod
+    def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
+        return [Edge(*row) for row in (yield from _by_ids(EDGES_TO, members))]
+
+    @staticmethod
+    def lock_edges() -> Steps[None]:
+        yield Query(f"select pg_advisory_xact_lock({int.from_bytes(b'rotaneed')})")
+
+    @staticmethod
+    def add_edges(edges: Sequence[Edge]) -> Steps[None]:
+        for n in range(0, len(edges), _AT_ONCE):
+            yield Query(ADD, [array(column) for column in zip(*edges[n : n + _AT_ONCE], strict=True)])
+        if ids := list({edge.waiter for edge in edges}):
+            yield Query(TELL, [quoted(" ".join(ids[n : n + _IN_A_NOTE]) for n in range(0, len(ids), _IN_A_NOTE))])
+
+    @staticmethod
+    def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
+        return list((yield from _ids(WAITING_FOR, members)))
+
+    @staticmethod
+    def first_open(waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+        return [OpenEdge(*row) for row in (yield from _by_ids(FIRST_OPEN, waiters, each=each))]
+
+    @staticmethod
+    def open_after(after: Place | None, most: int) -> Steps[list[OpenEdge]]:
+        query = Query(OPEN_AFTER, {**_place(after), "most": most}) if after else Query(LAST_OPEN, {"most": most})
+        return [OpenEdge(*row) for row in (yield query)]
+
+    @staticmethod
+    def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+        return {job_id: bool(mine) for job_id, mine, waits in (yield from _by_ids(LOCK, ids)) if mine or not waits}
+
+    @staticmethod
+    def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
+        if not edges:
+            return 0, []
+        rows = yield Query(NOTE, [array(column) for column in zip(*sorted(edge[:3] for edge in edges), strict=True)])
+        return rows[0][0], [Failure(*row[1:]) for row in rows if row[1]]
+
+    @staticmethod
+    def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
+        return _ids(STILL_OPEN, waiters)
+
+    @staticmethod
+    def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
+        return _ids(REOPEN, waiters)
+
+    @staticmethod
+    def release(waiters: Sequence[str]) -> Steps[None]:
+        yield from _by_ids(RELEASE, waiters)
+
+    @staticmethod
+    def give_up(reasons: Mapping[str, str]) -> Steps[None]:
+        yield Query(GIVE_UP, [text_array(reasons), quoted(reasons.values())])
+
+    @staticmethod
+    def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
+        return (yield Query(MEMBERS, {**_place(after), "most": most, "results": results}))
+
+    @staticmethod
+    def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+        return {state: (n, ids or []) for state, n, ids in (yield Query(STATES, {"waiter": waiter, "named": named}))}
+
+    @staticmethod
+    def unchecked(seconds: float, most: int) -> Steps[list[str]]:
+        return [job_id for (job_id,) in (yield Query(UNCHECKED, [seconds, most]))]
+
+    @staticmethod
+    def checked(waiters: Sequence[str]) -> Steps[None]:
+        yield from _by_ids(CHECKED, waiters)
+
+    @staticmethod
+    def drop_edges(waiters: Sequence[str], most: int) -> Steps[None]:
+        yield from _by_ids(DROP, waiters, most=most)
