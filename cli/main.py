@@ -20,6 +20,7 @@ from rota.cli.commands import (  # noqa: F401 - they register commands
     limits,
     lists,
     members,
+    needs,
     parked,
     preview_load,
     redrive,

@@ -17,7 +17,7 @@ from rota.sched.base.json_schema import fault, linked
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.job import Call
 from rota.sched.model.names import find_handler
-from rota.sched.model.request import new_job
+from rota.sched.model.request import Submission, check_once, new_job
 from rota.sched.timing.advice import advice
 from rota.sched.timing.schedule import Schedule
 
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 OPTIONS = {folded(name): name for name in ("handler", "args", "meta", "key", "name", "queue", "tenant", *DEFINITION)}
 OPTIONS |= {"in": "after", "timezone": "tz"}
 """The options that a row can have, by their folded names."""
+_OF_ONE_JOB = ("needs", "regardless")
+"""The options of a submit that no row can have."""
 _NOT_TEXT = {"args": {"type": "object"}, "meta": {"type": "object"}, "exclude": {"type": "array"}}
 
 
@@ -54,9 +56,17 @@ class RowJobs:
         known: All announced handlers.
         shared: The options of the command, which count for rows that do not have their own.
         cells: The reader of the file's cells.
+        how: The way to name one handler for all rows.
     """
 
-    def __init__(self, known: dict[str, HandlerRow], shared: Mapping[str, Any], cells: Cells) -> None:
+    def __init__(
+        self,
+        known: dict[str, HandlerRow],
+        shared: Mapping[str, Any],
+        cells: Cells,
+        how: str = "write `rota submit HANDLER --file`",
+    ) -> None:
+        self._how = how
         self._known = known
         self._shared = {name: value for name, value in shared.items() if value}
         self._cells = cells
@@ -74,6 +84,16 @@ class RowJobs:
 
     def job(self, row: Mapping[str, Any]) -> tuple[NewJob, object]:
         """Returns the job of a row, and the content by which a second try knows the row. Raises UsageError, NotFound or Refused."""
+        call, when, options, content = self._read(row)
+        return new_job(call, when, **options), content
+
+    def member(self, row: Mapping[str, Any]) -> Submission:
+        """Returns the job of a row as an item of `needs`. Raises as `job`."""
+        call, when, options, _ = self._read(row)
+        check_once(new_job(call, when, **options))
+        return Submission(call, when, **options)
+
+    def _read(self, row: Mapping[str, Any]) -> tuple[Call, When, dict[str, Any], object]:
         name = self._handler(row)
         layout = self._layout(name, tuple(row))
         own = {
@@ -89,11 +109,11 @@ class RowJobs:
         self._advise_queue(options.get("queue"))
         handler = self._known[name]
         rest = {option: options[option] for option in ("key", "name", "queue", "tenant", "meta") if option in options}
-        job = new_job(Call(handler.name, args, handler.queue), when, **rest, **policy)
         # The command's time, zone and policy are left out: a second try with `--at "$(date ...)"` or another `--tz` has the same keys.
         time = {"tz": "UTC"} | {each: own[each] for each in own if each in {*KINDS, "tz", "start", "end"}}
         own_time = self._defined(json.dumps(time))[0].to_json() if timed else None
-        return job, [job.handler, self._values(name, args), job.tenant, own_time]
+        content = [handler.name, self._values(name, args), rest.get("tenant"), own_time]
+        return Call(handler.name, args, handler.queue), when, rest | policy, content
 
     def _values(self, handler: str, args: Mapping[str, Any]) -> dict[str, Any]:
         """The arguments in one spelling, because a spreadsheet saves 19.90 as 19.9."""
@@ -109,7 +129,7 @@ class RowJobs:
         if given is None:
             columns = [column for column in row if folded(column) in {"job.handler", "handler"}]
             if not columns:
-                raise ColumnError("it names no handler: add a column 'handler', or write `rota submit HANDLER --file`")
+                raise ColumnError(f"it names no handler: add a column 'handler', or {self._how}")
             return str(row[max(columns, key=len)]).strip()
         column = self._layout(given, tuple(row)).options.get("handler")
         named = str(row[column] or "").strip() if column else ""
@@ -190,6 +210,11 @@ def _meaning(column: str, schema: Mapping[str, Any]) -> tuple[bool, str]:
     alike = [each for each in parameters if folded(each) == folded(name)]
     if name in parameters or len(alike) == 1:
         return False, name if name in parameters else alike[0]
+    if folded(rest if prefix.lower() == "job" else column) in _OF_ONE_JOB:
+        raise ColumnError(
+            f"the column {column!r} is for a job that waits for others, which a row cannot be: submit such a job with "
+            f"--needs or --needs-file. If the column is an argument, call it args.{rest or column}"
+        )
     option = OPTIONS.get(folded(column))
     if option not in {None, "handler", "args"} and schema.get("additionalProperties", True) is not False:
         raise ColumnError(

@@ -51,11 +51,13 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
 @command(
     "rota cancel nightly-refresh",
     "rota cancel 0199c1d2-7b31-7c0e --running --reason 'wrong customer'",
+    "rota cancel report-7 --members",
     "rota cancel --handler send_invoice --arg customer_id=7 --dry-run",
     options={
         "ids": several("ID", "Jobs, by id, unique prefix of the id, or name, or runs as JOB@TIME."),
         **REASON,
         "running": flag("--running", "Also stop runs that are running."),
+        "members": flag("--members", "Also cancel the jobs that the named jobs need, and theirs."),
         **OF_LIVE_RUNS,
         "state": text(
             "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying or held.", "STATE"
@@ -116,7 +118,9 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
 
 
 def _cancelled(done: Cancelled) -> Iterator[str]:
-    if done.job:
+    if len(done.targets) > 1:
+        yield f"{len(done.targets):,} jobs cancelled"
+    elif done.job:
         yield "job ended"
     if done.runs:
         yield f"{count_text(done.runs, 'run')} ended"

@@ -12,8 +12,9 @@ from rota.cli.common import add_group, command
 from rota.cli.definition import DEFINITION, advise_queue, defined, given, when_of
 from rota.cli.options import REASON, STORE, count, flag, json_object, text
 from rota.cli.render import output
-from rota.sched.base.durations import seconds
+from rota.sched.base.durations import rfc3339, seconds
 from rota.sched.base.errors import ResultLost, RunFailed, TimedOut, UsageError
+from rota.sched.model.needs import NEVER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,6 +37,16 @@ FILE = {
     "dry_run": flag("--dry-run", "Check all rows of --file, and store nothing."),
 }
 """The options for a file of jobs."""
+NEEDS = {
+    "needs": Annotated[
+        list[str] | None,
+        typer.Option(metavar="ID", help="Run after this stored job has succeeded: an id or key. Repeatable."),
+    ],
+    "needs_file": text("Also submit a job for each row of this file, as --file does, and run after them.", "FILE"),
+    "needs_handler": text("The handler of the rows of --needs-file. Default: their column handler.", "HANDLER"),
+    "regardless": flag("--regardless", "Run once the needed jobs have ended or died, whatever the outcomes were."),
+}
+"""The options for a job that waits for other jobs."""
 
 
 def _meta(value: str | None) -> dict[str, Any] | None:
@@ -53,6 +64,8 @@ def _meta(value: str | None) -> dict[str, Any] | None:
     "rota submit refresh --at 2026-12-01T09:00 --tz Europe/Paris",
     "rota submit refresh --cron '0 2 * * *' --tz Europe/Paris --name nightly-refresh",
     "rota submit send_invoice --file invoices.csv",
+    "rota submit ship --needs paid-7 --needs packed-7",
+    "rota submit report --needs-file invoices.csv --needs-handler send_invoice --key report-7",
     options={
         **DEFINITION,
         "args": text("The arguments, as a JSON object.", "JSON", callback=json_object),
@@ -67,6 +80,7 @@ def _meta(value: str | None) -> dict[str, Any] | None:
         "queue": text("The queue. Default: the handler's.", "QUEUE"),
         "tenant": text("The tenant that the job belongs to.", "TENANT"),
         "wait": text("Wait up to this time for the run to end, and print its result instead of the job's id.", "D"),
+        **NEEDS,
         **FILE,
         **STORE,
     },
@@ -95,6 +109,9 @@ def submit(
 
     With --file, the command checks all rows, and then stores a job for each. The columns are the handler's arguments, or options
     such as handler, key and at. Within 7 days, you can submit the file again: Rota skips the rows that it has stored.
+
+    With --needs-file, one transaction stores the job and its members, or nothing. The options for reading --file apply to this file,
+    too. The job's other options do not apply to its members.
     """
     from rota.sched.handlers.signature import check_args  # noqa: PLC0415
     from rota.sched.model.job import Call  # noqa: PLC0415
@@ -103,17 +120,15 @@ def submit(
     from rota.sched.timing.schedule import Schedule  # noqa: PLC0415
 
     reading = {option: definition.pop(option) for option in FILE}
+    needs = {option: definition.pop(option) for option in NEEDS}
+    _check_options(reading, needs, {"wait": wait, "name": name, "on_conflict": on_conflict})
     if reading["file"] is not None:
         from rota.cli.commands.submit_file import submit_file  # noqa: PLC0415
 
-        if single := (wait and "--wait") or (name and "--name") or (on_conflict and "--on-conflict"):
-            raise UsageError(f"{single} is for a single job: leave it out with --file")
         shared = {"handler": handler, "args": args, "meta": meta, "queue": queue, "tenant": tenant, **definition}
         with common.client(store) as client:
             submit_file(client, shared, key, **reading)
         return
-    if stray := next((option for option, value in reading.items() if value), None):
-        raise UsageError(f"--{stray.replace('_', '-')} belongs to a file of jobs: give --file")
     if handler is None:
         raise UsageError("give the HANDLER of the job, or a file of jobs with --file")
     when, policy = defined(definition)
@@ -130,7 +145,9 @@ def submit(
         advise_queue(queue, known)
         call = Call(row.name, args or {}, queue or row.queue)
         identity: Any = {"key": key, "on_conflict": on_conflict, "name": name, "meta": meta}
-        ref = client.submit(call, when, queue=queue, tenant=tenant, **identity, **policy)
+        ref = client.submit(
+            call, when, queue=queue, tenant=tenant, **identity, **policy, **_members(client, reading, **needs)
+        )
         if wait is not None and not ref.cancelled:
             _print_result(client, ref, wait)
             return
@@ -138,6 +155,43 @@ def submit(
     if ref.cancelled:
         output.complain(f"key {key!r} belongs to job {ref.id}, which will not run: {ref.cancelled}. Use another key")
         raise typer.Exit(1)
+
+
+def _check_options(reading: dict[str, Any], needs: dict[str, Any], single: dict[str, Any]) -> None:
+    """Raises UsageError for an option that would have no effect."""
+
+    def refuse(options: dict[str, Any], why: str) -> None:
+        if stray := next((option for option, value in options.items() if value), None):
+            raise UsageError(f"--{stray.replace('_', '-')} {why}")
+
+    if reading["file"] is not None:
+        refuse(single | needs, "is for a single job: leave it out with --file")
+    elif needs["needs_file"] is not None:
+        refuse({"dry_run": reading["dry_run"]}, "belongs to --file: check the rows with --file instead of --needs-file")
+    else:
+        refuse(reading, "belongs to a file of jobs: give --file")
+        refuse({"needs_handler": needs["needs_handler"]}, "belongs to a file of members: give --needs-file")
+        if not needs["needs"]:
+            refuse(needs, "is for jobs that wait for others: give --needs or --needs-file, or leave it out")
+
+
+def _members(
+    client: Client,
+    reading: dict[str, Any],
+    needs: list[str] | None,
+    needs_file: str | None,
+    needs_handler: str | None,
+    *,
+    regardless: bool,
+) -> dict[str, Any]:
+    """The options of `Client.submit` for the jobs that a job waits for."""
+    members: list[Any] = list(needs or ())
+    if needs_file is not None:
+        from rota.cli.commands.submit_file import read_members  # noqa: PLC0415
+
+        how = {option: value for option, value in reading.items() if option not in {"file", "dry_run"}}
+        members += read_members(client, needs_file, needs_handler, **how)
+    return {"needs": members, "regardless": regardless} if members else {}
 
 
 def _print_result(client: Client, ref: JobRef, timeout: str) -> None:
@@ -209,7 +263,7 @@ def update(
 
 def _edited(done: Edited) -> Iterator[str]:
     yield f"version {done.version}" if done.changed else f"nothing to change, version {done.version}"
-    yield f"next at {done.next}"
+    yield "waits for other jobs" if done.due == rfc3339(NEVER) else f"next at {done.next}"
     if done.runs or done.skipped:
         yield f"ticks that were already due: {done.runs} run" + (", the others are skipped" if done.skipped else "")
     if done.run:

@@ -1,4 +1,4 @@
-"""`rota submit --file`: checks all rows of a file, and then stores their jobs.
+"""`rota submit --file`: checks all rows of a file, and then stores their jobs. Also reads the rows of `--needs-file`.
 
 The checked jobs wait in a temporary database on disk. So memory stays constant, the file can be a pipe, and a change of the
 file between the two steps does no harm.
@@ -22,19 +22,21 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli.cells import Cells
-from rota.cli.job_rows import Rows
+from rota.cli.job_rows import Row, Rows
 from rota.cli.render import output
 from rota.cli.row_jobs import ColumnError, RowJobs
 from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.client import plans
 from rota.sched.model.job import KEY_SECONDS
+from rota.sched.model.needs import check_size
 from rota.sched.model.request import request_hash
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from rota.sched.client.client import Client
     from rota.sched.model.job import JobRef, NewJob
+    from rota.sched.model.request import Submission
     from rota.sched.store.transaction import Transaction
 
     Batch = list[tuple[int, NewJob]]
@@ -86,21 +88,7 @@ def submit_file(
     rows = Rows(file, maker.names(), encoding, separator, ignore or ())
     problems = _Problems(rows.name)
     with closing(_Spool(batch_name)) as spool:
-        progress = _Progress()
-        for row in rows:
-            cells.separator = rows.separator
-            try:
-                if row.problem:
-                    problems.add(row.number, row.problem)
-                else:
-                    spool.add(row.number, *maker.job(row.values))
-            except RotaError as error:
-                problems.add(row.number, str(error), last=isinstance(error, ColumnError))
-            if row.number % plans.BATCH == 0:
-                progress.show(f"checked {row.number:,} rows")
-        problems.refuse()
-        if not spool.rows:
-            raise UsageError(f"{rows.name} has no jobs: give a header and a row for each job, or JSON Lines")
+        _check_rows(rows, cells, problems, lambda row: spool.add(row.number, *maker.job(row.values)))
         if spool.twin:
             output.complain(
                 f"{rows.name}: {spool.twins:,} of the rows repeat an earlier row, and each is a job: {spool.twin}"
@@ -108,6 +96,49 @@ def submit_file(
         _check_keys(client, spool, problems)
         counts = _store(client, spool, dry_run=dry_run)
     _report(counts, dry_run=dry_run)
+
+
+def read_members(
+    client: Client,
+    file: str,
+    handler: str | None,
+    *,
+    encoding: str | None,
+    separator: str | None,
+    decimal: str | None,
+    dates: str | None,
+    ignore: Sequence[str] | None,
+) -> list[Submission]:
+    """Returns the jobs of a file as members. They need no keys, because one transaction stores them with the job that needs them."""
+    cells, members = Cells(decimal, dates), list["Submission"]()
+    maker = RowJobs(client.run(client.store.handlers()), {"handler": handler}, cells, "give --needs-handler")
+    rows = Rows(file, maker.names(), encoding, separator, ignore or ())
+
+    def add(row: Row) -> None:
+        check_size(len(members) + 1)
+        members.append(maker.member(row.values))
+
+    _check_rows(rows, cells, _Problems(rows.name), add)
+    return members
+
+
+def _check_rows(rows: Rows, cells: Cells, problems: _Problems, add: Callable[[Row], None]) -> None:
+    """Passes each readable row to `add`. Raises UsageError if a row is bad, or if there is none."""
+    progress, empty = _Progress(), True
+    for row in rows:
+        cells.separator, empty = rows.separator, False
+        try:
+            if row.problem:
+                problems.add(row.number, row.problem)
+            else:
+                add(row)
+        except RotaError as error:
+            problems.add(row.number, str(error), last=isinstance(error, ColumnError))
+        if row.number % plans.BATCH == 0:
+            progress.show(f"checked {row.number:,} rows")
+    problems.refuse()
+    if empty:
+        raise UsageError(f"{rows.name} has no jobs: give a header and a row for each job, or JSON Lines")
 
 
 class _Problems:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from rota.cli.render import output
 from rota.sched.base.durations import count_text, size_text
 from rota.sched.base.ids import short
+from rota.sched.model.needs import is_waiting
 from rota.sched.model.run import seconds_between
 
 if TYPE_CHECKING:
@@ -45,12 +46,24 @@ def _policy(name: str, value: object) -> str:
     return f"{name} {value:g}{unit}" if isinstance(value, float) else f"{name} {value}{unit}"
 
 
+def next_run(job: Row) -> str:
+    """The time of a job's next run. A job that waits for other jobs has none yet."""
+    return "" if is_waiting(job["policy"]) else output.when(job["next_run_at"])
+
+
+def member_states(needs: Row) -> str:
+    """The numbers of a job's members by state, such as `1 dead, 9,999 succeeded`."""
+    return ", ".join(f"{number:,} {state}" for state, number in needs["states"].items())
+
+
 def job_state(job: Row) -> str:
-    """Describes the state of a job: scheduled, or paused by whom and why."""
+    """Describes the state of a job: scheduled, waiting, or paused by whom and why."""
     if job["paused"]:
         return output.paused_text(job["paused_by"], job["paused_at"], job["paused_reason"])
     if job["queue_paused"]:
         return "paused: its queue is paused"
+    if is_waiting(job["policy"]):
+        return "waits for other jobs"
     return "waits until its run has ended" if job["held"] else "scheduled"
 
 
@@ -89,7 +102,7 @@ COLUMNS: dict[str, Columns] = {
         "NAME": "name",
         "HANDLER": "handler",
         "QUEUE": "queue",
-        "NEXT RUN (UTC)": "next_run_at",
+        "NEXT RUN (UTC)": next_run,
         "SCHEDULE": schedule,
         "POLICIES": policies,
         "STATE": listed_state,
@@ -142,7 +155,7 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     whole = view.job is None and len(runs) == 1
     failed = next((run for run in runs if any(error.get("traceback") for error in run["errors"] or [])), None)
     if view.job:
-        yield from _future(view.job)
+        yield from _future(view, view.job)
     for run in view.runs:
         yield from _run(
             "run", run, run["state"], _live(run, handlers.get(run["handler"])), whole=whole, trace=run is failed
@@ -153,17 +166,21 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
         yield from _run("past", run, run["outcome"], whole=whole, trace=run is failed)
 
 
-def _future(job: Row) -> Iterator[str]:
-    from rota.sched.model.edits import change_text  # noqa: PLC0415 - keeps `rota --help` fast
+def _future(view: JobView, job: Row) -> Iterator[str]:
+    from rota.sched.client.explain_needs import waits_text  # noqa: PLC0415 - keeps `rota --help` fast
+    from rota.sched.model.edits import change_text  # noqa: PLC0415
 
     named = f"{job['name']}, " if job["name"] else ""
-    yield f"  {named}{job['handler']} on {job['queue']}, next at {job['next_run_at']}, version {job['version']}"
+    start = "after other jobs" if is_waiting(job["policy"]) else f"next at {job['next_run_at']}"
+    yield f"  {named}{job['handler']} on {job['queue']}, {start}, version {job['version']}"
+    if view.needs:
+        yield f"  {waits_text(view)} ({member_states(view.needs)})"
     yield "  " + ", ".join(filter(None, [schedule(job) or "once", policies(job)]))
-    yield f"  args {_brief(job['args'])}"
+    yield f"  args {brief(job['args'])}"
     if job["runs_left"] is not None:
         yield f"  ends after {count_text(job['runs_left'], 'more run')}"
     if job["policy"]:
-        yield f"  own policy: {_brief(job['policy'])}"
+        yield f"  own policy: {brief(job['policy'])}"
     if job["paused"] or job["queue_paused"] or job["held"]:
         yield f"  {job_state(job)}"
     for change in job["changes"]:
@@ -178,9 +195,9 @@ def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: b
     if why := reason(run):
         yield f"  {why}"
     if whole:
-        yield f"  args {_brief(run['args'])}"
+        yield f"  args {brief(run['args'])}"
     if run.get("result") is not None:
-        yield f"  result {_brief(run['result'])}"
+        yield f"  result {brief(run['result'])}"
     if run.get("late_result"):
         yield f"  result {run['late_result']}: the transaction has committed, but the handler's result has not followed"
     if run["losses"]:
@@ -209,13 +226,14 @@ def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
         **run,
         "retry_at": None if running else run["retry_at"],
         "missed": "too many to count" if run["missed"] is None else run["missed"],
-        "checkpoint": None if run["checkpoint"] is None else _brief(run["checkpoint"]),
+        "checkpoint": None if run["checkpoint"] is None else brief(run["checkpoint"]),
     }
     for name, text in _NOTES.items():
         if values[name]:
             yield "  " + text.format_map(values)
 
 
-def _brief(value: object) -> str:
+def brief(value: object) -> str:
+    """The beginning of a JSON value."""
     text = json.dumps(value, ensure_ascii=False)
     return text if len(text) <= 200 else f"{text[:199]}…"

@@ -12,8 +12,10 @@ from markupsafe import Markup
 from rota.cli.render import rows
 from rota.sched.base.durations import duration_text, rough_text
 from rota.sched.base.ids import short
+from rota.sched.client.explain_needs import waits_text
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
+from rota.sched.model.needs import is_waiting
 from rota.sched.model.run import seconds_between
 from rota.sched.timing.zones import zone
 
@@ -140,6 +142,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "job_state": rows.job_state,
     "latest": latest,
     "local": local,
+    "member_states": rows.member_states,
     "moment": moment,
     "overdue": overdue_text,
     "percent": percent,
@@ -152,6 +155,8 @@ _ALL: dict[str, Callable[..., Any]] = {
     "short": short,
     "state": state,
     "took": took,
+    "waiting": lambda job: is_waiting(job["policy"]),
+    "waits": waits_text,
 }
 FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 """The filters of the templates."""

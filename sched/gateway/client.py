@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
@@ -103,7 +102,8 @@ class BrokerClient:
             call: the handler and its arguments, from `handler.call(...)`. Without the handler's code, write
                 `Call("send_invoice", {"invoice_id": 7})`.
             when: the time or schedule, from `at`, `after`, `cron` or `every`. Default: now.
-            options: as for `Client.submit`, except `connection`.
+            options: as for `Client.submit`, except `connection`. In `needs`, a stored job is its reference or its full id, and
+                each `Submission` can occur only once.
 
         Raises:
             UsageError: an argument is invalid, or does not fit the handler.
@@ -114,23 +114,28 @@ class BrokerClient:
                 message says how to submit it again safely.
         """
         request = client_requests.submit(call, when, options)
-        try:
-            answer = await self._send(request)
-        except Refused as refusal:
-            answer = await self._send(client_requests.by_full_name(request, call, refusal))
+        answer = None
+        while answer is None:
+            try:
+                answer = await self._send(request)
+            except Refused as refusal:
+                client_requests.use_full_names(request, refusal)
         # Without a key or a name, a duplicate can only be an earlier copy of this request.
         duplicate = answer["duplicate"] and bool(request.body.keys() & {"key", "name"})
         return JobRef(answer["job_id"], duplicate, answer.get("cancelled")).typed(call.returns)
 
-    async def cancel(self, target: str, *, running: bool = False, reason: str | None = None) -> Cancelled:
+    async def cancel(
+        self, target: str | JobRef, *, running: bool = False, members: bool = False, reason: str | None = None
+    ) -> Cancelled:
         """Cancels a job and its runs that have not started, or a single run.
 
         If the job has already ended, `nothing` is true in the result. It can also be true after a reconnect, if the first copy of the
         request has done the work.
 
         Args:
-            target: the job's full id or its name. `JOB@TIME` cancels a single run.
+            target: the result of `submit`, the job's full id or its name. `JOB@TIME` cancels a single run.
             running: also stop runs that are running.
+            members: also cancel the jobs that it needs, and theirs, if the user may change them.
             reason: a text for the history of the job.
 
         Raises:
@@ -138,7 +143,7 @@ class BrokerClient:
             Refused: the user lacks a permission in RabbitMQ.
             Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be cancelled, now or later.
         """
-        answer = await self._send(client_requests.cancel(target, reason, running=running))
+        answer = await self._send(client_requests.cancel(target, reason, running=running, members=members))
         return Cancelled(answer["job"], answer["runs"], answer["asked"], answer["running"])
 
     def events(
@@ -184,7 +189,7 @@ class BrokerClient:
         command = Outgoing(
             SUBMIT,
             request.kind,
-            json.dumps(request.body, ensure_ascii=False, separators=(",", ":")).encode(),
+            request.encoded,
             request.id,
             type=request.kind,
             headers={"traceparent": request.trace} if request.trace else None,

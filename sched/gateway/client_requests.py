@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.sched.base.arguments import check_filled, check_text
+from rota.sched.base.arguments import check_filled, check_flags, check_text
 from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError, StoreFault, UsageError
-from rota.sched.base.ids import new_job_id
+from rota.sched.base.ids import check_target, new_job_id
+from rota.sched.gateway.schemas import BODY_LIMIT
 from rota.sched.model.edits import Cancel
-from rota.sched.model.job import Call
+from rota.sched.model.job import Call, JobRef
 from rota.sched.model.names import split_handler
+from rota.sched.model.needs import check_size, listed
 from rota.sched.model.policy import OWN, given
-from rota.sched.model.request import new_job
+from rota.sched.model.request import Submission, check_once, new_job
+from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.model.job import NewJob
     from rota.sched.model.request import Options
     from rota.sched.timing.schedule import When
 
@@ -27,6 +33,7 @@ class Request(NamedTuple):
 
     effect: completes "the job is ...".
     remedy: the advice if the outcome stays unknown.
+    calls: the parts of the body that name a handler, each with its call.
     """
 
     id: str
@@ -35,53 +42,118 @@ class Request(NamedTuple):
     effect: str
     remedy: str
     trace: str | None = None
+    calls: Sequence[tuple[dict[str, Any], Call]] = ()
+
+    @property
+    def encoded(self) -> bytes:
+        """The body of the message."""
+        return json.dumps(self.body, ensure_ascii=False, separators=(",", ":")).encode()
 
 
 def submit(call: Call, when: When, options: Options) -> Request:
-    """Returns a `job.submit`. Raises UsageError for everything that `Client.submit` rejects."""
-    local, own = call, options.copy()
-    if isinstance(call, Call):  # the scheduler looks up an app in the name, and the handler's own queue
-        if isinstance(call.handler, str) and "." in call.handler:
-            local = replace(call, handler=split_handler(call.handler)[1])
-        if call.queue is None and own.get("queue") is None:
-            own["queue"] = "any"
-    job = new_job(local, when, **own)
-    policy = job.policy.to_json()
-    body = {
-        "handler": call.handler,
-        "args": json.loads(job.args),
-        "when": when.to_json() or None,
-        "queue": options.get("queue") or call.queue,
-        "tenant": job.tenant,
-        "key": job.key,
-        "name": job.name,
-        "on_conflict": None if job.on_conflict == "refuse" else job.on_conflict,
-        **{name: policy.get(name) for name in (*OWN, "meta")},
-    }
+    """Returns a `job.submit`. Raises UsageError for everything that `Client.submit` rejects, and for what no command can hold."""
+    writer = _Writer()
+    job, body = writer.job(call, when, options)
     if job.on_conflict != "refuse":
         remedy = f"if you submit it again with on_conflict={job.on_conflict!r}, it may run twice"
     else:
         identity = f"name={job.name!r}" if job.name else f"key={job.key or job.id!r}"
         remedy = f"submit it again only with {identity}, which never stores it twice"
-    return Request(job.id, "job.submit", given(body), "stored", remedy, job.policy.trace)
+    request = Request(job.id, "job.submit", body, "stored", remedy, job.policy.trace, writer.calls)
+    if "needs" in body and (size := len(request.encoded)) > BODY_LIMIT:
+        raise UsageError(
+            f"the job and its members have {size} bytes of JSON, the limit of a command is {BODY_LIMIT}: submit several "
+            "batches, and one job that needs their last steps"
+        )
+    return request
 
 
-def by_full_name(request: Request, call: Call, refusal: Refused) -> Request:
-    """Returns the submit with the name of the call's app, if several apps have its handler. Raises any other refusal.
+@dataclass
+class _Writer:
+    """Writes the body for a job and its members."""
+
+    calls: list[tuple[dict[str, Any], Call]] = field(default_factory=list)
+    seen: set[Submission] = field(default_factory=set)
+
+    def job(self, call: Call, when: When, options: Options, depth: int = 0) -> tuple[NewJob, dict[str, Any]]:
+        """Returns the job without its members, and the whole body."""
+        local, own = call, options.copy()
+        if isinstance(call, Call):  # the scheduler looks up an app in the name, and the handler's own queue
+            if isinstance(call.handler, str) and "." in call.handler:
+                local = replace(call, handler=split_handler(call.handler)[1])
+            if call.queue is None and own.get("queue") is None:
+                own["queue"] = "any"
+        items = []
+        if own.get("needs") is not None:
+            items, own["needs"] = listed(own["needs"]), []
+            check_size(len(self.calls), depth)
+        job = new_job(local, when, **own)
+        policy = job.policy.to_json()
+        members = [self._member(n, item, depth) for n, item in enumerate(items)]
+        fields = {
+            "handler": call.handler,
+            "args": json.loads(job.args),
+            "when": when.to_json() or None,
+            "queue": options.get("queue") or call.queue,
+            "tenant": job.tenant,
+            "key": job.key,
+            "name": job.name,
+            "on_conflict": None if job.on_conflict == "refuse" else job.on_conflict,
+            **{name: policy.get(name) for name in (*OWN, "meta")},
+            **({"needs": members, "regardless": options.get("regardless")} if members else {}),
+        }
+        self.calls.append((body := given(fields), call))
+        return job, body
+
+    def _member(self, n: int, item: Any, depth: int) -> dict[str, Any] | str:
+        try:
+            if isinstance(item, JobRef | str):
+                check_target(text := item if isinstance(item, str) else item.id)
+                return text
+            if not isinstance(item, Submission):
+                item = Submission(*(item if isinstance(item, tuple) and len(item) == 2 else (item, Once())))
+            self._note(item)
+            job, body = self.job(item.call, item.when, item.options, depth + 1)
+            check_once(job)
+        except UsageError as error:
+            raise UsageError(str(error) if depth > 2 else f"needs, item {n}: {error}") from None
+        return body
+
+    def _note(self, item: Submission) -> None:
+        if item in self.seen:
+            raise UsageError(
+                f"the submission of {item.call.handler} is needed twice, which a command cannot express: submit it first, "
+                "and give its reference in needs"
+            )
+        self.seen.add(item)
+
+
+def use_full_names(request: Request, refusal: Refused) -> None:
+    """Adds the app of the call wherever a submit names a handler that several apps have. Raises any other refusal.
 
     The short name comes first, because a service may declare the handler on an app of its own.
     """
-    if call.app is None or "is in more than one app" not in str(refusal):
+    unclear = [
+        (body, f"{call.app.name}.{call.handler}")
+        for body, call in request.calls
+        if call.app is not None and body["handler"] == call.handler
+        if f"{call.handler!r} is in more than one app" in str(refusal)
+    ]
+    if not unclear:
         raise refusal
-    return request._replace(body={**request.body, "handler": f"{call.app.name}.{call.handler}"})
+    for body, name in unclear:
+        body["handler"] = name
 
 
-def cancel(target: str, reason: str | None, *, running: bool) -> Request:
+def cancel(target: str | JobRef, reason: str | None, *, running: bool, members: bool = False) -> Request:
     """Returns a `job.cancel`. Raises UsageError if it is invalid."""
+    target = target.id if isinstance(target, JobRef) else target
     check_text(target, "target", 200)
     check_filled(target, "target")
+    check_flags(members=members)
     change = Cancel("", reason, running=running)
-    body = given({"id": target, "reason": change.reason, "running": change.running})
+    # Schedulers of 0.2.0 refuse a command that has `members`, even if it is false.
+    body = given({"id": target, "reason": change.reason, "running": change.running, "members": members or None})
     return Request(new_job_id(), "job.cancel", body, "cancelled", "you can safely cancel it again")
 
 

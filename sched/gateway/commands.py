@@ -7,20 +7,23 @@ import json
 import re
 import uuid
 from collections.abc import Callable
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import check_text
 from rota.sched.base.durations import instant
-from rota.sched.base.errors import Refused, RotaError, UsageError
+from rota.sched.base.errors import NotMigrated, Refused, RotaError, UsageError
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.tracing import checked, following
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
 from rota.sched.broker.parked import USER_HEADER, sender
 from rota.sched.broker.topology import OWN
+from rota.sched.client.cancel import cancelling
 from rota.sched.client.redrive import check_supported, dead_filter, how_to_redrive, redriving
 from rota.sched.gateway import schemas
+from rota.sched.gateway.schemas import BODY_LIMIT
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.access import Sender
 from rota.sched.model.dead import SPARED
@@ -39,11 +42,14 @@ from rota.sched.model.edits import (
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
+from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
+from rota.sched.store.common.submit_needs import check_migrated, keeping_needs
+from rota.sched.store.transaction import Steps, transaction
 from rota.sched.timing.schedule import when_from_json
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from rota.sched.broker.messages import Delivery
     from rota.sched.client.plans import Plan
@@ -52,8 +58,6 @@ if TYPE_CHECKING:
     from rota.sched.model.names import HandlerRow
     from rota.sched.store.protocol import Store
 
-BODY_LIMIT = 256 * 1024
-"""The longest body of a command, in bytes. The longest arguments fit even if every character is escaped."""
 REDRIVE_LIMIT = 1000
 """The default limit of runs that one command redrives. Other commands wait meanwhile. The answer says whether more runs match."""
 SERVER_NAMED = "amq.gen-"
@@ -71,6 +75,14 @@ class SubmitCommand(NamedTuple):
     user: str
     trace: str | None = None
     job_id: str | None = None
+
+    @property
+    def handlers(self) -> set[str]:
+        """The handlers of the job and of its new members."""
+        found = [self.submission]
+        for each in found:
+            found.extend(member for member in each.needs or () if isinstance(member, Submission))
+        return {each.call.handler for each in found}
 
 
 Command = SubmitCommand | Callable[["Store"], "Plan[dict[str, Any]]"]
@@ -120,7 +132,8 @@ def answerable(reply_to: object, user: str) -> bool:
 
 def _parse(body: bytes) -> dict[str, Any]:
     if len(body) > BODY_LIMIT:
-        raise UsageError(f"the body has {len(body)} bytes, the limit is {BODY_LIMIT}: pass a reference to large data")
+        remedy = "pass a reference to large data, and divide a long list of needs"
+        raise UsageError(f"the body has {len(body)} bytes, the limit is {BODY_LIMIT}: {remedy}")
     try:
         value = json.loads(body.decode(), parse_constant=_no_constant)
     except (ValueError, RecursionError) as error:
@@ -135,25 +148,48 @@ def _no_constant(name: str) -> None:
 
 
 def _read_submit(body: dict[str, Any], delivery: Delivery, user: str) -> SubmitCommand:
-    options: Any = {name: body[name] for name in Options.__optional_keys__ if name in body}
+    submission = _submission(body, user)
     job_id = None if body.get("on_conflict", "refuse") == "refuse" else _job_id(body, delivery, user)
     if body.get("key") is None and body.get("name") is None:  # a name makes the submit idempotent as well
-        options["key"] = delivery.properties.message_id
-        if not options["key"]:
+        submission.key = delivery.properties.message_id
+        if not submission.key:
             raise UsageError("no idempotency key: set the message_id property, or key in the body")
-    call = Call(body["handler"], body.get("args") or {})
-    submission = Submission(call, when_from_json(body.get("when")), **options)
     trace = checked((delivery.properties.headers or {}).get("traceparent"))
     return SubmitCommand(submission, _scope(delivery, user), user, trace, job_id)
+
+
+def _submission(body: dict[str, Any], user: str, depth: int = 0) -> Submission:
+    """Reads a job with its members. They need no keys, because a copy of the message stops at the key of the job."""
+    options: Any = {name: body[name] for name in Options.__optional_keys__ if name in body}
+    if body.get("on_conflict") == "replace" and not user:
+        raise Refused(
+            "on_conflict=replace cancels a job, so it needs the user_id property: set it to your RabbitMQ user"
+        )
+    if "needs" in body:
+        check_size(len(body["needs"]), depth)
+        options["needs"] = [_member(n, item, user, depth) for n, item in enumerate(body["needs"])]
+    return Submission(Call(body["handler"], body.get("args") or {}), when_from_json(body.get("when")), **options)
+
+
+def _member(n: int, item: Any, user: str, depth: int) -> Submission | str:
+    if isinstance(item, str):
+        return item
+    with _at_member(n):
+        schemas.check("job.submit", item)
+        return _submission(item, user, depth + 1)
+
+
+@contextmanager
+def _at_member(n: int) -> Iterator[None]:
+    try:
+        yield
+    except (UsageError, Refused) as error:
+        raise type(error)(f"needs, item {n}: {error}") from None
 
 
 def _job_id(body: dict[str, Any], delivery: Delivery, user: str) -> str:
     """The id of a job that keeps or replaces others. It is the same for each copy of the message, and no sender can choose it."""
     mode, message_id = body["on_conflict"], delivery.properties.message_id
-    if mode == "replace" and not user:
-        raise Refused(
-            "on_conflict=replace cancels a job, so it needs the user_id property: set it to your RabbitMQ user"
-        )
     if not (message_id and body.get("key")):
         raise UsageError(
             f"on_conflict={mode} needs a key in the body, and a message_id that is new for each submit: without that, a "
@@ -186,6 +222,8 @@ def _read_change(body: dict[str, Any], delivery: Delivery, user: str) -> Command
     }
     if change is Cancel:
         fields["running"] = bool(body.get("running"))
+        if body.get("members"):
+            return partial(_cancel_with_members, body["id"], Cancel(**fields))
     if change is Update:
         when = None if body.get("when") is None else when_from_json(body["when"])
         fields |= {"when": when, "args": body.get("args"), "parts": body.get("set") or {}}
@@ -195,6 +233,21 @@ def _read_change(body: dict[str, Any], delivery: Delivery, user: str) -> Command
 
 def _change(target: str, change: Change[Any], store: Store) -> Plan[dict[str, Any]]:
     return changed((yield store.change(target, change)))
+
+
+def _cancel_with_members(target: str, change: Cancel, store: Store) -> Plan[dict[str, Any]]:
+    yield check_needs(store)
+    how: dict[str, Any] = {"state": None, "limit": None, "everything": False, "dry_run": False, "progress": None}
+    return changed((yield from cancelling(store, target, change, {}, members=True, **how)))
+
+
+@transaction(reads=True)
+def check_needs(store: Store) -> Steps[None]:
+    """Refuses a command about members if the store lacks their table. NotMigrated would keep all commands waiting for it."""
+    try:
+        yield from check_migrated(keeping_needs(store))
+    except NotMigrated as error:
+        raise Refused(str(error)) from None
 
 
 def _by(delivery: Delivery, user: str) -> str:
@@ -236,13 +289,27 @@ _READERS: dict[str, Callable[[dict[str, Any], Delivery, str], Command]] = {
 
 def job_of(command: SubmitCommand, known: Mapping[str, HandlerRow]) -> NewJob:
     """Returns the job to store. Raises as `unambiguous` for the handler's name, and UsageError for invalid arguments."""
-    submission, call = command.submission, command.submission.call
+    call, options = _resolved(command.submission, known)
+    with following(command.trace):
+        job = new_job(call, command.submission.when, scope=command.scope, submitter=command.user, **options)
+    return job if command.job_id is None else job._replace(id=command.job_id)
+
+
+def _resolved(submission: Submission, known: Mapping[str, HandlerRow]) -> tuple[Call, Options]:
+    """The call with the name and queue of its announced handler, and the options with such calls for the members."""
+    call = submission.call
     row = unambiguous(call.handler, known.get(call.handler))
     check_args(row.schema, call.args, row.name)
     call = Call(row.name, call.args, row.queue)
-    with following(command.trace):
-        job = new_job(call, submission.when, scope=command.scope, submitter=command.user, **submission.options)
-    return job if command.job_id is None else job._replace(id=command.job_id)
+    if not submission.needs:
+        return call, submission.options
+    members = list(submission.needs)
+    for n, member in enumerate(members):
+        if isinstance(member, Submission):
+            with _at_member(n):
+                own, options = _resolved(member, known)
+            members[n] = Submission(own, member.when, **options)
+    return call, {**submission.options, "needs": members}
 
 
 # Answers.

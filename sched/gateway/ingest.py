@@ -1,7 +1,7 @@
 """Receives the commands that services publish to `rota.submit`, and carries them out.
 
-All submits of a batch are stored with one statement. A message is acknowledged only after the store's commit. If it is delivered
-again, its key prevents a second effect.
+All submits of a batch are stored with one statement, except that a job with members has a transaction of its own. A message is
+acknowledged only after the store's commit. If it is delivered again, its key prevents a second effect.
 
 A failed command does not affect the others. Its sender gets the reason as the answer. Without a usable `reply_to`, the command is
 parked.
@@ -52,12 +52,20 @@ class Ingest(Inbox):
             if submits and delivery.properties.type != "job.submit":  # it may be about one of these jobs
                 await self._submit(submits)
                 submits = []
+            command = None
             with self._alone(delivery):
                 command = commands.read(delivery, self._publisher.login)
-                if isinstance(command, SubmitCommand):
-                    submits.append((delivery, command))
-                else:
+                if not isinstance(command, SubmitCommand):
                     self._settle(delivery, await self._follow(command(self._store), delivery))
+            if not isinstance(command, SubmitCommand):
+                continue
+            if not command.submission.needs:
+                submits.append((delivery, command))
+                continue
+            if submits:
+                await self._submit(submits)
+                submits = []
+            await self._submit_with_members(delivery, command)
         if submits:
             await self._submit(submits)
 
@@ -92,6 +100,12 @@ class Ingest(Inbox):
             for delivery, job in jobs:
                 with self._alone(delivery):
                     await self._keep([(delivery, job)])
+
+    async def _submit_with_members(self, delivery: Delivery, command: SubmitCommand) -> None:
+        with self._alone(delivery):
+            await self.patiently(commands.check_needs(self._store), delivery)
+            known = await self.patiently(self._store.handlers(sorted(command.handlers)), delivery)
+            await self._keep([(delivery, commands.job_of(command, known))])
 
     async def _keep(self, jobs: Sequence[tuple[Delivery, NewJob]]) -> None:
         """Stores jobs in one transaction, and answers their senders. If the store raises an error, nothing is stored."""

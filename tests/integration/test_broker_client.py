@@ -133,6 +133,7 @@ async def test_a_job_is_the_same_as_one_from_the_client_of_the_store(store_url, 
 
 def test_every_option_of_a_submit_reaches_the_command():
     options = {"key": "k", "queue": "q", "tenant": "t", "retry": {"attempts": 1}, "timeout": 1, "expires": 1}
+    options |= {"needs": [CALL], "regardless": True}
     once = client_requests.submit(CALL, after(1), {**options, "on_conflict": "keep", "meta": {"a": 1}})
     schedule = client_requests.submit(CALL, every(1), {"name": "n", "expect": 1})
     assert once.body.keys() | schedule.body.keys() == {"handler", "args", "when", *Options.__annotations__}

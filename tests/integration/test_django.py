@@ -83,6 +83,28 @@ def test_a_job_exists_if_and_only_if_djangos_transaction_commits(shop):
     assert shop.value("select count(*) from django_shop_order") == 1
 
 
+BATCHES = """
+from django.db import transaction
+from django_shop.jobs import ship
+from rota.contrib.django import submit
+
+for first, fails in ((10, False), (20, True)):
+    with transaction.atomic():
+        stored = submit(ship.call(order_id=first))
+        submit(ship.call(order_id=first + 2), needs=[stored, ship.call(order_id=first + 1)])
+        transaction.set_rollback(fails)
+"""
+
+
+def test_a_job_and_its_members_exist_if_and_only_if_djangos_transaction_commits(shop):
+    shop.run(BATCHES)
+    with Client.open(shop.store) as client:
+        jobs = {job["args"]["order_id"]: job["id"] for job in client.jobs()}
+        assert sorted(jobs) == [10, 11, 12]
+        assert [each.job_id for each in client.members(jobs[12])] == [jobs[10], jobs[11]]
+    assert shop.value("select count(*) from rota.need") == 2
+
+
 def test_a_run_works_after_the_server_has_closed_djangos_connection(shop):
     """In threads, tasks and processes, and without another attempt."""
     shop.start("scheduler")

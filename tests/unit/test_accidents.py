@@ -72,7 +72,7 @@ ODD |= {"['']": [""], "'no'": "no"}
 MEANINGFUL = {
     "''": "reason by Client.name Client.open.name",
     "' '": "reason by Client.name Client.open.name",
-    "[]": "exclude items last_runs.jobs",
+    "[]": "exclude items needs last_runs.jobs",
     "{}": "args retry meta App.weights exclude last_runs.jobs",
     "0": "max_redrives wait.timeout jitter grace catchup_window base delay seconds duration",
     "'no'": "reason by name key queue tenant handler error cause target runs job",
@@ -325,4 +325,4 @@ def test_each_field_of_a_command_refuses_an_empty_value(box, kind):
                 with suppress(NotFound):  # an earlier command has cancelled the job
                     carry_out(valid | {first: value})
                 found.add(f"{[first, *rest][-1]}={empty!r}")
-    assert found <= {"reason=''", "reason=' '", "args={}", "meta={}", "set={}", "retry={}", "exclude=[]"}
+    assert found <= {"reason=''", "reason=' '", "args={}", "meta={}", "set={}", "retry={}", "exclude=[]", "needs=[]"}

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 NAMES = (*COMMANDS, "answer", "work", "bundle", "event")
+BODY_LIMIT = 256 * 1024
+"""The longest body of a command, in bytes. The longest arguments fit even if every character is escaped."""
 _FORMS = {
     "text": {"type": "string", "minLength": 1},
     "time": {"$ref": "instant"},

@@ -1,0 +1,24 @@
+"""Jobs that wait for jobs, in the console."""
+
+from rota import Client
+
+from tests.integration.test_web import call, console_of
+
+
+def test_the_page_of_a_waiting_job_has_its_progress_and_its_dead_members(fleet):
+    with Client.open(fleet.store) as client:
+        job = client.submit(call("noop"), needs=[call("noop"), call("noop")])
+        dead = next(iter(client.members(job))).job_id
+    fleet.db.execute(
+        """with gone as (delete from rota.job where id = %s returning *)
+        insert into rota.dead (job_id, scheduled_for, queue, handler, args, attempt, losses, due_at, died_at, reason)
+        select id, scheduled_for, queue, handler, args, 1, 0, now(), now(), 'broken' from gone""",
+        [dead],
+    )
+    with console_of(fleet) as console:
+        page, listed = (console.send(path)[1] for path in (f"/job?id={job.id}", "/runs?list=upcoming"))
+    assert "waits for 2 of 2 jobs; one is dead (1 dead, 1 scheduled)" in page
+    assert f'href="/job?id={dead}"' in page
+    assert "waits for other jobs" in listed
+    assert "9999-" not in page + listed
+    assert "Run now" not in page
