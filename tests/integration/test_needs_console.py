@@ -22,8 +22,8 @@ def test_the_page_of_a_waiting_job_has_its_progress_and_its_dead_members(fleet):
         dead = next(iter(client.members(job))).job_id
     fleet.db.execute(
         """with gone as (delete from rota.job where id = %s returning *)
-        insert into rota.dead (job_id, part, scheduled_for, queue, handler, args, attempt, losses, due_at, died_at, reason)
-        select id, part, scheduled_for, queue, handler, args, 1, 0, now(), now(), 'broken' from gone""",
+        insert into rota.dead (job_id, part, scheduled_for, queue, handler, args, attempt, losses, due_at, claimed_at, died_at, reason)
+        select id, part, scheduled_for, queue, handler, args, 1, 0, now(), now(), now(), 'broken' from gone""",
         [dead],
     )
     with console_of(fleet) as console:
