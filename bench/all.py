@@ -35,6 +35,7 @@ BENCHES = (
     "limits",
     "balance",
     "weights",
+    "needs",
     "shards",
     "peers",
 )

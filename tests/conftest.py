@@ -164,7 +164,10 @@ def grant_rights(url: str) -> None:
     """Runs the documented grants that follow each migration."""
     with psycopg.connect(trust.as_role("owner", url)) as connection:
         for kind in ("worker", "client", "reader"):
-            connection.execute(trust.grants(kind))
+            for line in trust.grants(kind).splitlines():
+                # The schema of the previous release lacks this table.
+                if "rota.need" not in line or connection.execute("select to_regclass('rota.need')").fetchone()[0]:
+                    connection.execute(line)
 
 
 @pytest.fixture(scope="session")

@@ -10,10 +10,11 @@ from contextlib import contextmanager
 
 import psycopg
 import pytest
-from rota import __version__
+from app import app
+from rota import Call, Client, NotMigrated, __version__, after
 from rota.sched.store.postgres import versions as schema
 
-from tests import previous, trust
+from tests import forks, previous, trust
 from tests.conftest import BOUND, ROOT, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
 
@@ -140,6 +141,28 @@ def test_each_job_has_one_effect_through_an_upgrade_and_a_rollback(old_fleet):
         stop(new_worker)
     versions = {fleet.rota("--version").strip(), __version__}
     assert set(fleet.value("select array_agg(version) from rota.member")) == versions
+
+
+def test_old_members_run_the_members_of_a_batch_but_never_start_its_last_step_early(old_fleet):
+    fleet = old_fleet
+    with Client.open(fleet.store) as client:
+        echo = Call("echo", {"value": "done"}, app.name)
+        with pytest.raises(NotMigrated, match="rota migrate"):
+            client.submit(echo, needs=[echo])
+        migrate((ROTA,), fleet.store)
+        _, worker = start(fleet)
+        slow = client.submit(echo, after("1h"))
+        last = client.submit(echo, needs=[echo, slow], retry={"attempts": 2})
+        for change in (("update", last.id, "--in", "0s"), ("resume", last.id), ("trigger", last.id)):
+            assert forks.run([*fleet.program, *change], fleet.env).returncode != 0
+        fleet.until("a member", lambda: client.get(last.id).needs["states"] == {"succeeded": 1, "scheduled": 1})
+        fleet.rota("update", slow.id, "--in", "0s")
+        client.wait(slow, BOUND)
+        assert "version 0.2.0" in client.explain(last.id)[0].text
+        fleet.program = (ROTA,)
+        fleet.start("scheduler")
+        assert client.wait(last, BOUND) == "done"
+    assert "policy" not in fleet.log_of(worker)
 
 
 def test_new_members_work_on_the_previous_schema_or_ask_for_the_migration(old_fleet):

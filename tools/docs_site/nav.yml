@@ -32,6 +32,7 @@ nav:
           - docs/guides/monitoring.md
           - docs/guides/dead-runs.md
           - docs/guides/backfill.md
+          - docs/guides/needs.md
           - docs/guides/stores.md
           - docs/guides/broker.md
           - docs/guides/failover.md

@@ -14,7 +14,6 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rota.sched.store.optional import Needs
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, NEEDS_NOTE, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.protocol import PATIENCE
@@ -30,7 +29,7 @@ AGAIN_SECONDS = 1.0
 """The pause before a new connection."""
 
 
-class Listening(Shared, Needs):
+class Listening(Shared):
     """Notifications, on a separate connection."""
 
     async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:

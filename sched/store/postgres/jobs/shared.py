@@ -10,7 +10,7 @@ from rota.sched.store.common.find_job import Finding
 from rota.sched.store.common.limits import Limiting
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rota.sched.base.errors import NotFound, Refused
     from rota.sched.model.attempts import Dispatch
@@ -28,6 +28,8 @@ class Shared(Finding, Limiting, Declaring):
 
     listening = False
     """Whether notifications arrive."""
+    on_waiters: Callable[[Sequence[str]], None]
+    """As in `Needs`."""
     schedulers: dict[int, SchedulerState]
     """The state of each scheduler by member id. Only tests have more than one."""
 

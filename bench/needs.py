@@ -1,0 +1,145 @@
+"""Measure jobs that wait for jobs: a large batch, the steps of a chain, and plain jobs next to many waiting batches.
+
+One scheduler and one worker run no-op handlers. Each case has its counterpart with plain jobs in the same round, on a new store.
+A rate counts from the first claim to the last end. The idle load is that of both members and Postgres.
+
+    make bench BENCH="needs --short"
+"""
+
+from __future__ import annotations
+
+import statistics
+import time
+from contextlib import contextmanager
+from itertools import pairwise
+from typing import TYPE_CHECKING
+
+from common import Bench, Report, Size, chosen, open_bench, parse, server_pids, spread
+from handlers import anoop, live, times
+from rota import Client, Submission, after
+from usage import usage
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterator
+
+    from rota import Call
+
+CASES = ("batch", "chain", "beside")
+RATE = "select count(*) / extract(epoch from max(ended_at) - min(claimed_at))::float8 from rota.history where handler = 'anoop'"
+LAST_STEP = """
+select extract(epoch from max(begun_at) filter (where handler = 'live') - max(ended_at) filter (where handler = 'anoop'))::float8
+from rota.history
+"""
+QUIET_SECONDS = 20.0
+
+
+@contextmanager
+def members(bench: Bench) -> Iterator[list[int]]:
+    """Run a worker, and then a scheduler. Yields their pids."""
+    with bench.member("worker") as worker:
+        bench.wait("the worker", lambda: bench.value("select count(*) from rota.handler"))
+        with bench.member("scheduler") as scheduler:
+            yield [worker, scheduler]
+
+
+def call() -> Call:
+    """A job that does nothing."""
+    return anoop.call(a=1, b="hello")
+
+
+def drain(bench: Bench) -> float:
+    """Run the stored jobs, and return their rate."""
+    bench.db.execute("vacuum analyze")
+    bench.db.execute("checkpoint")
+    with members(bench):
+        bench.wait_idle()
+    return float(bench.value(RATE))
+
+
+def batch(options: argparse.Namespace) -> dict[str, float]:
+    """Run the same jobs alone, and as the members of one batch."""
+    with open_bench() as bench:
+        bench.submit(options.jobs, call)
+        plain = drain(bench)
+    with open_bench() as bench, Client.open(bench.store) as client:
+        began = time.monotonic()
+        last = client.submit(live.call(), needs=[call() for _ in range(options.jobs)])
+        took = time.monotonic() - began
+        bench.db.execute("vacuum analyze")
+        bench.db.execute("checkpoint")
+        with members(bench):
+            bench.wait_idle()
+            client.wait(last, 300)
+        rate, delay = bench.value(RATE), bench.value(LAST_STEP)
+    return {"plain_per_s": plain, "of_plain": rate / plain, "last_step_ms": 1000 * delay, "submit_s": took}
+
+
+def chain(options: argparse.Namespace) -> dict[str, float]:
+    """Compare the time from the end of one handler to the start of the next with the time from a submit to the start."""
+    figures = {}
+    with open_bench() as bench, Client.open(bench.store) as client, members(bench):
+        lags = []
+        for _ in range(options.steps):
+            began = time.time()
+            lags.append(client.wait(client.submit(times.call(0.0)))[0] - began)
+        figures["live_ms"] = 1000 * statistics.median(lags)
+        for name, seconds, steps in (("empty", 0.0, options.steps), ("1s", 1.0, options.steps // 10)):
+            refs = [client.submit(times.call(0.0), after("1h"))]
+            for n in range(steps):  # lengths that differ, so that the ends do not keep step with the scheduler's looks
+                refs.append(client.submit(times.call(seconds * (0.8 + 0.4 * n / steps)), needs=[refs[-1]]))
+            client.update(refs[0].id, after(0))
+            client.wait(refs[-1], 300)
+            spans = [client.wait(ref) for ref in refs]
+            step = 1000 * statistics.median(second[0] - first[1] for first, second in pairwise(spans))
+            figures |= {f"{name}_step_ms": step, f"{name}_step_by_live": step / figures["live_ms"]}
+    return figures
+
+
+def beside(options: argparse.Namespace) -> dict[str, float]:
+    """Run plain jobs next to waiting batches of one member, and next to as many jobs that are stored for later."""
+    figures: dict[str, float] = {}
+    for name in ("stored", "waiting"):
+        with open_bench() as bench, Client.open(bench.store) as client:
+            later = (live.call(), after("30d"))
+            batches = [Submission(live.call(), needs=[later]) for _ in range(options.jobs)]
+            client.submit_many(batches if name == "waiting" else [later] * 2 * options.jobs)
+            bench.db.execute("vacuum analyze")
+            with members(bench) as pids:
+                pids.append(server_pids()["postgres"])
+                time.sleep(QUIET_SECONDS)
+                before = sum(usage(pid).cpu for pid in pids)
+                time.sleep(options.seconds)
+                used = sum(usage(pid).cpu for pid in pids) - before
+                figures[f"idle_percent_{name}"] = 100 * used / options.seconds
+                client.pause_queue(call().queue or "")
+                bench.submit(options.jobs, call)
+                bench.db.execute("checkpoint")
+                client.resume_queue(call().queue or "")
+                bench.wait_idle()
+            figures[f"{name}_per_s"] = bench.value(RATE)
+    return figures | {"of_stored": figures["waiting_per_s"] / figures["stored_per_s"]}
+
+
+def main() -> None:
+    """Measure the cases in rounds."""
+    options = parse(
+        __doc__,
+        jobs=Size(100_000, 100_000, 2000, "members of the batch, waiting batches, and plain jobs"),
+        steps=Size(200, 100, 20, "steps of the chain"),
+        seconds=Size(60.0, 15.0, 2.0, "length of the measurement of the idle load"),
+        rounds=Size(5, 3, 1, "rounds"),
+        cases=Size(*[",".join(CASES)] * 3, help="cases to run"),
+    )
+    report = Report("needs", options)
+    for name in chosen("--cases", options.cases, CASES):
+        results = []
+        for _ in range(options.rounds):
+            results.append({"batch": batch, "chain": chain, "beside": beside}[name](options))
+            report.log(f"{name}: {results[-1]}")
+        report.add(name, **{figure: spread((each[figure] for each in results), 2) for figure in results[0]})
+    report.show()
+
+
+if __name__ == "__main__":
+    main()

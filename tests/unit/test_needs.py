@@ -1,0 +1,177 @@
+"""Jobs that wait for jobs: what a submit refuses before any I/O, handlers in a sandbox, and the looks of a scheduler."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from contextlib import closing
+
+import pytest
+from rota import App, Client, Context, Refused, Retry, RunFailed, Submission, UsageError, after, every
+from rota.sched.model.attempts import End
+from rota.sched.model.request import new_job, new_jobs
+from rota.sched.scheduler.waiters import Waiters
+from rota.sched.store.conformance import House
+from rota.sched.store.conformance.sql import SqlTestbed
+from rota.sched.timing.schedule import Once
+from rota.testing import Sandbox
+
+from tests.waiting import until_async
+
+app = App("needs")
+
+
+@app.handler
+def part(n: int = 0) -> int:
+    return n
+
+
+@app.handler(retry=Retry(attempts=1))
+def grow(ctx: Context, n: int) -> int:
+    ctx.add_members(part.call(1) for _ in range(n))
+    return 0
+
+
+@app.handler
+def total(ctx: Context) -> int:
+    return sum(member.result for member in ctx.members())
+
+
+@app.handler
+def nightly(ctx: Context) -> None:
+    ctx.follow(total.call(), needs=[part.call(2), part.call(3)])
+
+
+@app.handler
+def careful(ctx: Context) -> None:
+    with ctx.transaction(), pytest.raises(Refused):
+        ctx.submit(total.call(), needs=[part.call(), "unknown"])
+
+
+def nested(levels):
+    step = Submission(part.call())
+    for _ in range(levels):
+        step = Submission(part.call(), needs=[step, step])
+    return step
+
+
+def itself():
+    step = Submission(part.call())
+    step.needs = [step]
+    return step
+
+
+REFUSED = {
+    "one call": (lambda: {"needs": part.call()}, "give a list"),
+    "one id": (lambda: {"needs": "0199"}, "give a list"),
+    "a handler": (lambda: {"needs": [part.call(), part]}, r"item 1: .* write submit\(part.call"),
+    "None": (lambda: {"needs": [None]}, "item 0: None is not a call"),
+    "a schedule": (lambda: {"needs": [(part.call(), every(5))]}, "has a schedule"),
+    "no end": (lambda: {"needs": itertools.repeat(part.call())}, "more than 100000 members"),
+    "too deep": (lambda: {"needs": [nested(2000)]}, "nested more than 50"),
+    "a cycle": (lambda: {"needs": [itself()]}, "needs itself"),
+    "regardless alone": (lambda: {"regardless": True}, "give needs"),
+    "regardless as text": (lambda: {"needs": [], "regardless": "no"}, "regardless"),
+}
+
+
+@pytest.mark.parametrize("case", REFUSED)
+def test_invalid_needs_get_a_short_error(case):
+    options, message = REFUSED[case]
+    with pytest.raises(UsageError, match=message) as raised:
+        new_job(total.call(), Once(), **options())
+    assert len(str(raised.value)) < 300
+
+
+def test_a_schedule_has_no_needs():
+    with pytest.raises(UsageError, match="let the schedule's handler submit"):
+        new_job(total.call(), every(5), needs=[part.call()])
+
+
+def test_a_submission_is_one_job_and_two_items_cannot_share_it():
+    assert len(new_job(total.call(), Once(), needs=[nested(40)], key="k").family) == 42
+    shared = Submission(part.call())
+    for other in (shared, Submission(total.call(), needs=[shared])):
+        with pytest.raises(UsageError, match="would run twice"):
+            new_jobs([Submission(total.call(), needs=[shared]), other])
+
+
+def test_a_submission_keeps_the_members_of_a_generator_for_a_second_submit():
+    batch = Submission(total.call(), needs=(part.call(n) for n in range(3)))
+    assert [len(new_jobs([batch])[0].needs) for _ in range(2)] == [3, 3]
+
+
+def test_a_schedule_follows_each_tick_with_a_batch():
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit(nightly.call(), every("1h"))
+        sandbox.kill_worker()
+        assert [run.result for run in sandbox.advance("2h") if run.handler == "total"] == [5, 5]
+
+
+def test_a_refused_batch_leaves_nothing_in_a_transaction_that_goes_on():
+    with Sandbox(app) as sandbox:
+        sandbox.client.submit(careful.call())
+        assert [(run.handler, run.outcome) for run in sandbox.run_due()] == [("careful", "succeeded")]
+        assert list(sandbox.client.jobs()) == []
+
+
+@pytest.mark.parametrize(("more", "needed", "message"), [(1, False, "no job needs"), (1001, True, "as its needs")])
+def test_members_that_cannot_be_added_fail_the_attempt(more, needed, message):
+    with Sandbox(app) as sandbox:
+        job = sandbox.client.submit(grow.call(more))
+        if needed:
+            sandbox.client.submit(total.call(), needs=[job])
+        assert len(sandbox.run_due()) == 1
+        with pytest.raises(RunFailed, match=message):
+            sandbox.client.wait(job)
+
+
+def test_a_store_without_the_capability_refuses_needs(monkeypatch):
+    with Sandbox(app) as sandbox:
+        monkeypatch.setattr(sandbox.client.store, "keeps_needs", False)
+        with pytest.raises(UsageError, match="cannot keep a job waiting"):
+            sandbox.client.submit(total.call(), needs=[part.call()])
+        monkeypatch.undo()
+
+
+class Counting:
+    """A link that notes the names of its transactions."""
+
+    def __init__(self, house):
+        self.house, self.names = house, []
+
+    async def run(self, txn):
+        self.names.append(txn.name)
+        return self.house.run(txn)
+
+
+@pytest.fixture
+def house(tmp_path):
+    with closing(SqlTestbed(f"sqlite:///{tmp_path}/jobs.db")) as bed, closing(House(bed)) as house:
+        yield house
+
+
+async def test_a_scheduler_looks_only_at_the_batches_that_it_dispatches_and_needs_no_sweep_for_them(house):
+    """pg-boss#824: each completion became slow, because it resolved dependencies."""
+    link, released, paused = Counting(house), [], asyncio.Event()
+    waiters = Waiters(house.store, link, lambda done: released.extend(done.released))
+
+    async def for_ever(_):
+        paused.set()
+        await asyncio.Event().wait()
+
+    with closing(Client(house.store)) as client:
+        client.submit(total.call(), needs=[(part.call(), after("1h"))])
+        last = client.submit(total.call(), needs=[part.call()])
+    running = asyncio.create_task(waiters.run(for_ever))
+    await paused.wait()
+    assert link.names == ["sweep"]
+    dispatches = house.claim(house.join())
+    waiters.dispatched(dispatches)
+    (run,) = house.begin(house.join("worker"), *dispatches)
+    await until_async(lambda: link.names.count("look") > 2)
+    house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
+    await until_async(lambda: released)
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    assert (released, link.names.count("sweep"), link.names[-1]) == ([last.id], 1, "settle")
