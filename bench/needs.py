@@ -123,13 +123,14 @@ def beside(options: argparse.Namespace) -> dict[str, float]:
 
 def main() -> None:
     """Measure the cases in rounds."""
+    every = ",".join(CASES)
     options = parse(
         __doc__,
         jobs=Size(100_000, 100_000, 2000, "members of the batch, waiting batches, and plain jobs"),
         steps=Size(200, 100, 20, "steps of the chain"),
         seconds=Size(60.0, 15.0, 2.0, "length of the measurement of the idle load"),
         rounds=Size(5, 3, 1, "rounds"),
-        cases=Size(*[",".join(CASES)] * 3, help="cases to run"),
+        cases=Size(every, every, every, "cases to run"),
     )
     report = Report("needs", options)
     for name in chosen("--cases", options.cases, CASES):
