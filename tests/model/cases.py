@@ -12,7 +12,9 @@ import sys
 from dataclasses import replace
 from typing import NamedTuple
 
-from explore import Result, explore, report
+from backfill import Backfill
+from explore import Feature, Result, explore, explore_feature, report
+from needs import Needs
 from protocol import ALL, WRITES, Rules
 
 WORKER = (
@@ -35,7 +37,7 @@ ALONE = {"workers": 1, "schedulers": 1}
 class Case(NamedTuple):
     """Rules, and the property that they must violate, or `None` if they hold."""
 
-    rules: Rules
+    rules: Rules | Feature
     violates: str | None = None
 
 
@@ -107,8 +109,25 @@ WITHOUT = {
     name: case._replace(rules=replace(case.rules, reconciler="off")) if case.rules.reconciler == "checked" else case
     for name, case in WITHOUT.items()
 }
-CASES = HOLDS | WITHOUT | LONG
-SHORT = [*HOLDS, *WITHOUT]
+FEATURES = {
+    "needs": Case(Needs()),
+    "needs-regardless": Case(Needs(regardless=True)),
+    "needs-old-snapshot": Case(Needs(regardless=True, asks="in the look"), "N1"),
+    "needs-old-snapshot-hangs": Case(Needs(asks="in the look"), "S3"),
+    "needs-no-lock": Case(Needs(lock=False, failures=0), "N2"),
+    "needs-no-recheck": Case(Needs(recheck=False), "N2"),
+    "needs-two-commits": Case(Needs(one_commit=False, failures=0), "S3"),
+    "needs-adds-afterwards": Case(Needs(adds="afterwards"), "N1"),
+    "needs-no-reopen": Case(Needs(regardless=True, reopen=False), "N1"),
+    "backfill": Case(Backfill()),
+    "backfill-no-lock": Case(Backfill(lock=False), "B1"),
+    "backfill-history-first": Case(Backfill(reads=("succeeded", "run dead")), "B1"),
+    "backfill-history-last": Case(Backfill(reads=("run", "dead", "succeeded")), "B1"),
+    "backfill-forgets-dead": Case(Backfill(reads=("run succeeded",)), "B1"),
+    "backfill-unfired": Case(Backfill(passed_only=False), "B1"),
+}
+CASES = HOLDS | WITHOUT | FEATURES | LONG
+SHORT = [*HOLDS, *WITHOUT, *FEATURES]
 
 
 def main(names: list[str]) -> int:
@@ -119,7 +138,7 @@ def main(names: list[str]) -> int:
     wrong = 0
     for name in names:
         case = CASES[name]
-        result = explore(case.rules)
+        result = explore(case.rules) if isinstance(case.rules, Rules) else explore_feature(case.rules)
         print(report(name, result), flush=True)
         wrong += not as_expected(case, result)
     return min(wrong, 1)

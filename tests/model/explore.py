@@ -13,8 +13,34 @@ import re
 import time
 from array import array
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from protocol import NORMAL, Names, Rules, State, canonical, initial, successors
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+class Move(NamedTuple):
+    """A step of a `Feature`. `bad` is the property that it violates. S3 has to hold without the steps that are a `fault`."""
+
+    label: str
+    state: Any
+    bad: str | None = None
+    fault: bool = False
+
+
+class Feature(Protocol):
+    """The rules of a feature with a small model of its own. Its states are hashable, and have the attribute `ended`."""
+
+    def initial(self) -> Any: ...
+
+    def moves(self, s: Any) -> Iterator[Move]: ...
+
+
+def put(items: tuple[Any, ...], index: int, value: Any) -> tuple[Any, ...]:
+    """Return a tuple with one item replaced."""
+    return (*items[:index], value, *items[index + 1 :])
 
 
 @dataclass
@@ -89,6 +115,24 @@ def explore(rules: Rules, limit: int = 3_000_000) -> Result:
     result.violations = {what: _readable(root, rules, path) for what, path in violations.items()}
     result.seconds = time.monotonic() - began
     return result
+
+
+def explore_feature(feature: Feature) -> Result:
+    """Explore all states of a feature, and stop at the first step that violates a property."""
+    began, graph = time.monotonic(), _Graph(feature.initial())
+    violations: dict[str, list[tuple[str, State]]] = {}
+    for at, state in enumerate(graph.states):  # the list grows meanwhile
+        for move in feature.moves(state):
+            graph.steps += 1
+            found = graph.know(move.state, at, move.label)
+            if move.bad:
+                violations.setdefault(move.bad, [*graph.path(at), (move.label, move.state)])
+            if not move.fault and found != at:
+                graph.join(at, found, move.label)
+        if violations:
+            break
+    paths = {what: [label for label, _ in path] for what, path in (violations or _endless(graph)).items()}
+    return Result(len(graph.states), graph.steps, complete=True, seconds=time.monotonic() - began, violations=paths)
 
 
 def _endless(graph: _Graph) -> dict[str, list[tuple[str, State]]]:

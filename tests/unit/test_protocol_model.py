@@ -24,6 +24,9 @@ QUICK = (
     "13-skips",
     "portion-redrive",
     "no-recovery",
+    "needs-old-snapshot",
+    "needs-adds-afterwards",
+    "backfill-no-lock",
 )
 
 
