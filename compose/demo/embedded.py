@@ -51,8 +51,13 @@ ENDED = "select count(*) from rota_run where state = 'succeeded' and args not li
 class Embedded:
     """One run. `faults` are functions that each cause one fault."""
 
+    app = HERE / "embedded_app.py"
+
     def __init__(self, folder: Path, seed: int, progress: Progress) -> None:
         self.folder = folder
+        self.seed = seed
+        self.errors: list[str] = []
+        """Further reasons why the run fails."""
         self.random = random.Random(seed)
         self.progress = progress
         self.store = f"sqlite:///{folder}/.rota/dev.db"
@@ -66,7 +71,7 @@ class Embedded:
         for name in ("ROTA_STORE", "ROTA_BROKER", "ROTA_APP"):
             env.pop(name, None)
         with (self.folder / "dev.log").open("ab") as log:
-            command = [ROTA, "dev", str(HERE / "embedded_app.py")]
+            command = [ROTA, "dev", str(self.app)]
             return subprocess.Popen(command, cwd=self.folder, env=env, stdout=log, stderr=log)
 
     def kill(self) -> None:
@@ -209,11 +214,11 @@ def main(kind: type[Embedded] = Embedded, seconds: float = 30.0) -> int:
             return interrupted.status
         finally:
             code = embedded.close()
-        if code or figures["lost"]:
+        if code or figures["lost"] or embedded.errors:
             progress.console.print((Path(folder) / "dev.log").read_text()[-5000:], markup=False)
-    progress.summary(figures, [])
+    progress.summary(figures, embedded.errors)
     print(json.dumps({**figures, "seed": options.seed, "exit": code}))
-    return int(bool(figures["lost"] or figures["duplicate_effects"] or code))
+    return int(bool(figures["lost"] or figures["duplicate_effects"] or embedded.errors or code))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The embedded demo with more time and wrong clocks: `make chaos STACK=embedded`.
+"""The embedded demo with more time, wrong clocks, batches and backfills: `make chaos STACK=embedded`.
 
 This process and `rota dev` share one clock, as on one host. libfaketime changes it.
 """
@@ -6,15 +6,21 @@ This process and `rota dev` share one clock, as on one host. libfaketime changes
 from __future__ import annotations
 
 import os
+import sqlite3
 import sys
+from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "compose" / "demo"))
 
 import clocks  # noqa: E402 - found by the line above, as are the others
-from embedded import Embedded, main  # noqa: E402
+from batch_app import TABLES  # noqa: E402
+from batches import Batches  # noqa: E402
+from embedded import PATIENCE, Embedded, main  # noqa: E402
 from servers.errors import ServerError  # noqa: E402
+from servers.process import wait_until  # noqa: E402
 
 STEPS = ("+0", "+90", "+3600", "-90", "-3600")
 """Offsets for the clock in seconds."""
@@ -26,11 +32,35 @@ select (select count(*) from rota_run where ended_at is null)
 
 
 class Clocked(Embedded):
-    """Also sets the clock."""
+    """Also sets the clock, and runs batches and backfills."""
+
+    app = Path(__file__).resolve().with_name("dev_app.py")
 
     def __init__(self, *args: object) -> None:
         super().__init__(*args)  # type: ignore[arg-type]
         self.faults["clock"] = lambda: clocks.step(Path(os.environ[clocks.FILE]), self.random.choice(STEPS))
+
+    def run(self, seconds: float) -> dict[str, Any]:
+        self._wait_for_start()
+        for table in TABLES:
+            self._rows(table)
+        batches = Batches(self.store, self._rows, self.seed, seconds)
+        batches.start()
+        figures = super().run(seconds)
+        batches.stop(PATIENCE)
+
+        def settled() -> bool:
+            self.assist()
+            return batches.settled()
+
+        wait_until(settled, PATIENCE, 0.5)
+        batches.cancel_schedules()
+        self.errors += batches.problems()
+        return figures | {"redriven": self.redriven} | batches.figures()
+
+    def _rows(self, sql: str) -> list[Any]:
+        with closing(sqlite3.connect(f"{self.folder}/.rota/dev.db", timeout=60)) as db:
+            return db.execute(sql).fetchall()
 
     def assist(self) -> None:
         """Let the time of delayed jobs come, once all others have ended. They keep their time if the clock is set back."""

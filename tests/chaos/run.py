@@ -4,13 +4,15 @@
 
 The seed determines the jobs and the faults (plan.py). If a kind of fault has hit no run in flight, the run repeats it.
 After the last fault, the run waits until all jobs have ended, and compares the acknowledged jobs with their effects.
-The exit status is 1 if a job was lost or had its effect twice, or if a member exited unexpectedly.
+The exit status is 1 if a job was lost or had its effect twice, if the last step of a batch ran early, or if a member exited unexpectedly.
 In these cases, the logs are kept.
 
 The last line of output is one JSON object. In addition to the demo's figures, it has:
 
     parts                   rows that handlers wrote beside their effects: by ctx.write, by jobs of ctx.follow, and in portions
     ticks                   ticks that the schedules owed
+    last_steps              jobs with `needs` (batches.py). last_steps_early, _twice and _never fail the run, as does members_twice
+    backfills               answered backfills, which added backfilled_ticks. ticks_twice and ticks_never fail the run
     faults                  for each kind, the number of faults (n), and of those that hit runs in flight (in_flight)
     most_limited            the most runs that were active at a time under a limit of three
     most_changing           the same under a limit of two or three, which each deploy renames (versions.py)
@@ -44,6 +46,7 @@ sys.path.insert(0, str(ROOT / "compose" / "demo"))
 
 from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line above, as are the others
 from app import service  # noqa: E402
+from batches import Batches  # noqa: E402
 from faults import Faults  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
 from plan import JOBS_PER_SECOND, KINDS, OF_ONE_SERVER, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
@@ -112,6 +115,7 @@ class Run:
         self.senders: dict[str, ApiSender | AmqpSender] = {"api": ApiSender(world, self.acks), "amqp": self.amqp}
         self.canceller = Canceller(world, self.acks, self.amqp)
         self.releases = Releases(world, self.acks)
+        self.batches = Batches(world.store_url, world.database.rows, plan.seed, plan.seconds)
         self.faults = Faults(world, self.submit, self.releases.release)
         self.client = Client.open(world.store_url)
         self._redriving: set[str] = set()
@@ -130,6 +134,7 @@ class Run:
         finally:
             with signals.ignored():
                 self.world.stopping.set()
+                self.batches.stop(0.0)
                 for thread in self.threads:
                     thread.join(NOTICE)
                 self.client.close()
@@ -146,6 +151,7 @@ class Run:
         self.progress.restart()
         schedules(self.world.store_url, self.acks)
         self.releases.apply()
+        self.batches.start()
         for sender in self.senders.values():
             self._thread(sender.run)
         self._thread(self.canceller.run)
@@ -207,6 +213,7 @@ class Run:
     def _settle(self) -> None:
         """Wait until all commands are answered and every schedule has ticked again, then redrive until all jobs have ended."""
         self.progress.log("no more faults: waiting for the remaining jobs")
+        self.batches.stop(ANSWERED)
         if not self._reaches(lambda: all(sender.idle for sender in self.senders.values()), ANSWERED):
             self.acks.errors.append(f"some submissions were not answered within {ANSWERED:.0f} s")
         if not self._reaches(lambda: self.canceller.idle, ANSWERED):
@@ -219,6 +226,8 @@ class Run:
             retry_until_answered(self.world, partial(self.client.cancel, job))
         self._reaches(lambda: self._bonuses() > 0, SETTLE)
         self.releases.end()
+        self._reaches(lambda: self._redrive() and self.batches.settled(), SETTLE)
+        self.batches.cancel_schedules()
         self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
         if (paid := self._bonuses()) != 1:
             self.acks.errors.append(f"a declared schedule with max_runs=1 had {paid} effects")
@@ -289,6 +298,7 @@ class Run:
         in_flight = Counter(hit.kind for hit in self.faults.hits if hit.runs)
         return {
             **self.accounts.figures(),
+            **self.batches.figures(),
             "seed": self.plan.seed,
             "parts": self.accounts.value("select count(*) from demo_part"),
             "ticks": self.accounts.ticks(),
@@ -353,6 +363,8 @@ def main() -> int:
             over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
             restarted = kinds == ("failover",) and figures["restarts"]
             bad = bool(restarted or figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
+            problems = run.batches.problems()
+            bad = bad or bool(problems)
             world.keep_logs = bad or options.keep_logs
             if bad:
                 run.explain()
@@ -368,7 +380,7 @@ def main() -> int:
             f"{way}: {each['n']}, recovered after {each['recovered_p50_s']} s"
             for way, each in figures["failovers"].items()
         )
-    progress.summary(figures | texts, [*run.acks.errors, *map(str, world.crew.bad_exits)])
+    progress.summary(figures | texts, [*run.acks.errors, *problems, *map(str, world.crew.bad_exits)])
     if world.keep_logs:
         progress.console.print(f"logs: {world.kept_logs}")
     print(json.dumps(figures))

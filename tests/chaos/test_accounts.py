@@ -7,6 +7,8 @@ import psycopg
 import pytest
 from accounts import Accounts, Acknowledged
 from app import prepare
+from batch_app import TABLES
+from batches import FAILURES, Batches
 from rota.sched.base.ids import new_job_id
 
 NOON = datetime(2026, 11, 30, 12, tzinfo=UTC)
@@ -132,3 +134,16 @@ def test_one_history_row_can_explain_a_range_of_skipped_ticks(store, acks, accou
 def test_a_schedule_that_never_ticked_is_lost(acks, accounts):
     schedule(acks, 2.0)
     assert accounts.lost() == 1
+
+
+def test_last_steps_and_ticks_that_ran_early_twice_or_never_are_found(store, store_url):
+    store.execute(";".join(TABLES))
+    batches = Batches(store_url, lambda sql: store.execute(sql).fetchall(), 1, 30)
+    batches.last_steps += ["good", "early", "twice", "never"]
+    steps = [("good", None), ("early", "no effect"), *[("twice", None), ("member", None)] * 2]
+    store.cursor().executemany("insert into demo_step values (%s, %s)", steps)
+    ticks = [("overlapping", 5), ("pausing", 5), ("pausing", 7), ("pausing", 7)]
+    store.cursor().executemany("insert into demo_tick values (%s, %s, 0)", ticks)
+    cases = ["early: no effect", "twice", "never", "member", "pausing@7", "pausing@6"]
+    assert batches.findings() == {name: [case] for name, case in zip(FAILURES, cases, strict=True)}
+    assert len(batches.problems()) == len(FAILURES)

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from batches import FAILURES
 from plan import USUAL
 from servers import process as processes
 
@@ -47,6 +48,9 @@ def test_half_a_minute_of_chaos_loses_nothing_and_duplicates_nothing(chaos):
     assert figures["effects"] >= figures["submitted"] > 100
     assert figures["parts"] > 100
     assert figures["ticks"] > 10
+    assert [name for name in FAILURES if figures[name]] == []
+    assert figures["last_steps"] > 0
+    assert figures["backfills"] > 0
     assert figures["guard_copies"] > 0
     # Clock faults need libfaketime, and a full disk needs root.
     assert set(figures["faults"]) >= {kind for kind in USUAL if not kind.startswith(("clock", "disk"))}

@@ -9,6 +9,7 @@ import time
 from enum import IntEnum
 
 import app as demo
+from batch_app import with_batches
 from rota import App, Context, Limit, every
 
 MOST = 3
@@ -36,4 +37,4 @@ def declare(app: App, version: int) -> App:
     return app
 
 
-app = declare(demo.app, int(os.environ.get("CHAOS_VERSION", "0")))
+app = declare(with_batches(demo.app), int(os.environ.get("CHAOS_VERSION", "0")))

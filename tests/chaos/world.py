@@ -20,6 +20,7 @@ from urllib.parse import urlsplit, urlunsplit
 import clocks
 import psycopg
 from app import prepare
+from batch_app import TABLES
 from crew import Crew, kill_leftovers
 from failover import Failovers
 from plan import ACK_TIMEOUT
@@ -116,6 +117,8 @@ class World:
         self.crew.rota("migrate")
         self.crew.rota("access", "allow", "*", "change,redrive")
         prepare(own_url)
+        with psycopg.connect(own_url) as connection:
+            connection.execute(";".join(TABLES))
         self.progress.log("starting the members")
         if not self.crew.start_all(self._clocks()) or not self.reaches(self._working, START):
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")
