@@ -41,7 +41,11 @@ WRITE_LANES = "workers/write_lanes.py"
 RECORDING = "workers/writes.py"
 CONTEXT = "workers/context.py"
 SQL_CHECKPOINTS = "sched/store/sql/checkpoints.py"
+WAITERS = "sched/store/common/waiters.py"
+EDGES = "sched/store/postgres/jobs/needs.py"
+SQL_EDGES = "sched/store/sql/needs.py"
 
+ON_SQLITE = "tests/store/test_sqlite.py::"
 CONFORMANCE = "tests/store/test_conformance.py::"
 POSTGRES = "tests/store/test_postgres.py::"
 RETENTION = "tests/store/test_retention.py::"
@@ -1262,5 +1266,59 @@ MUTATIONS = (
             ),
         ),
         (CONFORMANCE + "test_on_dead_counts_while_a_live_worker_declares_it",),
+    ),
+    Mutation(
+        "needs-ignores-open-edges",
+        0,
+        (Edit(WAITERS, "free -= yield from store.still_open(sorted(free))", "pass"),),
+        (CONFORMANCE + "test_the_last_step_starts_once_and_only_after_all_members",),
+    ),
+    Mutation(
+        "needs-overlooks-a-redrive",
+        0,
+        (Edit(WAITERS, "free -= yield from store.reopen(lenient)", "pass"),),
+        (ON_SQLITE + "test_regardless_runs_the_job_after_any_outcome_but_waits_for_a_redriven_member",),
+    ),
+    Mutation(
+        "needs-takes-a-missing-member-for-a-success",
+        0,
+        (Edit(EDGES, "when '' then '{UNKNOWN}'", "when '' then 'succeeded'"),),
+        (CONFORMANCE + "test_a_member_of_which_nothing_is_known_is_no_success",),
+    ),
+    Mutation(
+        "needs-does-not-wait-for-a-result",
+        0,
+        (Edit(EDGES, "and {RESULT_MAY_COME}) is not true", "and false) is not true"),),
+        (CONFORMANCE + "test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies",),
+    ),
+    Mutation(
+        "needs-drops-history-before-the-notes",
+        0,
+        (
+            Edit(
+                "sched/store/postgres/upkeep/drop_old_history.py",
+                "(await settle_all(store, link)).locked if days else ()",
+                "()",
+            ),
+        ),
+        (CONFORMANCE + "test_outcomes_and_results_outlast_the_history_and_go_with_that_of_the_job",),
+    ),
+    Mutation(
+        "needs-sql-misses-a-cancelled-member",
+        0,
+        (Edit(SQL_EDGES, 'outcome != "succeeded" and not', 'outcome not in {"succeeded", "cancelled"} and not'),),
+        (ON_SQLITE + "test_a_member_without_success_cancels_the_chain_even_behind_a_stuck_one[cancelled]",),
+    ),
+    Mutation(
+        "needs-sql-does-not-wait-for-a-result",
+        0,
+        (Edit(SQL_EDGES, 'result == NO_RESULT and worker == "live"', "False"),),
+        (ON_SQLITE + "test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies",),
+    ),
+    Mutation(
+        "needs-forgets-added-members",
+        0,
+        (Edit("sched/store/common/submit_needs.py", "add_edges([*edges, *added])", "add_edges(edges)"),),
+        (ON_SQLITE + "test_a_member_adds_members_to_each_job_that_needs_it",),
     ),
 )
