@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from common import Bench, Report, Size, chosen, open_bench, parse, server_pids, spread
+from common import Bench, Report, Size, chosen, open_bench, own_postgres, parse, server_pids, spread
 from handlers import anoop, live, times
 from rota import Client, Submission, after
 from usage import usage
@@ -100,13 +100,13 @@ def beside(options: argparse.Namespace) -> dict[str, float]:
     """Run plain jobs next to waiting batches of one member, and next to as many jobs that are stored for later."""
     figures: dict[str, float] = {}
     for name in ("stored", "waiting"):
-        with open_bench() as bench, Client.open(bench.store) as client:
+        with own_postgres() as server, open_bench(server.url) as bench, Client.open(bench.store) as client:
             later = (live.call(), after("30d"))
             batches = [Submission(live.call(), needs=[later]) for _ in range(options.jobs)]
             client.submit_many(batches if name == "waiting" else [later] * 2 * options.jobs)
             bench.db.execute("vacuum analyze")
             with members(bench) as pids:
-                pids.append(server_pids()["postgres"])
+                pids.append(server_pids(server)["postgres"])
                 time.sleep(QUIET_SECONDS)
                 before = sum(usage(pid).cpu for pid in pids)
                 time.sleep(options.seconds)

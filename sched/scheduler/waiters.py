@@ -30,16 +30,25 @@ log = logging.getLogger(__name__)
 
 SWEEP_SECONDS = 1.0
 """The pause between two steps of the sweep. It is up to five seconds while the store is quiet."""
-SHARE, LONGEST = 0.2, 0.1
-"""The pause between two looks at a waiter is this share of the time since the first, and at most LONGEST seconds."""
-LOOKS = 2000
-"""The pauses grow beyond LONGEST if there would be more looks a second than this."""
+LOOKS, EDGES = 1000, 10_000
+"""The pauses between looks grow, so that a scheduler looks at no more waiters a second, and at no more edges of one."""
 AT_ONCE = 100
 """The most waiters of one look. They share a page of edges."""
-BUSY = 20
-"""After a look at this many waiters, the scheduler rests for twice as long as the look took."""
+BUSY = 5
+"""With this many waiters or dispatches at a time, the scheduler rests for four times as long as a look took."""
+LONGEST_REST = 0.05
 LATEST = 100
 """Each step of a long sweep also reads this many edges of the latest waiters, because their notification may not arrive."""
+
+
+def pause_for(age: float, watched: int, open_edges: int) -> float:
+    """The seconds between two looks at a waiter that has been watched for `age` seconds.
+
+    They grow from a millisecond to 1/64 s within a tenth of a second, and to 1/8 s within a minute. Each is a power of two, so that
+    the looks at many waiters fall together, and share a statement.
+    """
+    soon = min(age / 5, max(1 / 64, min(age / 400, 1 / 8)))
+    return 2.0 ** round(math.log2(max(soon, 0.001, min(age, watched / LOOKS), open_edges / EDGES)))
 
 
 class Waiters:
@@ -69,13 +78,14 @@ class Waiters:
         now = time.monotonic()
         for waiter in waiters:
             self._any = True
-            self._plan(waiter, now, 0.0)
+            if self._at.get(waiter, math.inf) > now + SWEEP_SECONDS / 4:
+                self._plan(waiter, now, 0.0)
             self._wake.set()
 
-    def _plan(self, waiter: str, now: float, seconds: float | None) -> None:
+    def _plan(self, waiter: str, now: float, seconds: float | None, open_edges: int = 0) -> None:
         """Plans a look for when a member can end, which is in `seconds`. None looks at once."""
-        age = now - self._since.setdefault(waiter, now)
-        at = now if seconds is None else now + max(seconds, min(age * SHARE, max(LONGEST, len(self._at) / LOOKS)))
+        pause = pause_for(now - self._since.setdefault(waiter, now), len(self._since), open_edges)
+        at = now if seconds is None else ((now + seconds) // pause + 1) * pause
         if at < self._at.get(waiter, math.inf):
             self._at[waiter] = at
             heapq.heappush(self._heap, (at, waiter))
@@ -100,7 +110,7 @@ class Waiters:
                 await asyncio.sleep(SWEEP_SECONDS)
                 continue
             if looked >= BUSY:
-                await asyncio.sleep(2 * (time.monotonic() - began))
+                await asyncio.sleep(min(4 * (time.monotonic() - began), LONGEST_REST))
             if not self._heap:
                 await self._wake.wait()
             elif (seconds := self._heap[0][0] - time.monotonic()) > 0:
@@ -146,10 +156,11 @@ class Waiters:
             if (seconds := 0.0 if edge.ended else edge.seconds) is not None:
                 soonest[edge.waiter] = min(seconds, soonest.get(edge.waiter, math.inf))
         counts, now = Counter(edge.waiter for edge in ended), time.monotonic()
+        read = Counter(edge.waiter for edge in found)
         for waiter in soonest.keys() - done.released:
             # More have probably ended. If the edges stay open, because their results are late, this must not spin.
-            behind = counts[waiter] > each / 2 and waiter not in done.locked and done.noted
-            self._plan(waiter, now, None if behind else soonest[waiter])
+            behind = counts[waiter] > 0.9 * each and waiter not in done.locked and done.noted
+            self._plan(waiter, now, None if behind else soonest[waiter], read[waiter])
         return bool(done.noted)
 
     async def _sweep(self, pause: Callable[[float], Awaitable[None]]) -> None:
