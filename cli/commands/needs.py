@@ -11,7 +11,7 @@ from rota.cli.common import command
 from rota.cli.options import STORE, text
 from rota.cli.render import output, rows
 from rota.sched.base.errors import ResultLost
-from rota.sched.base.ids import RunKey, short
+from rota.sched.base.ids import RunKey
 
 if TYPE_CHECKING:
     from rota.sched.client.client import Client
@@ -47,7 +47,7 @@ def _print(member: BatchMember) -> None:
         result = member.result if member.succeeded else None
     more = member.reason or ("" if result is None else rows.brief(result))
     row = {"job_id": member.job_id, "state": member.state, "reason": member.reason, "result": result}
-    output.report(row, f"{short(member.job_id)}  {member.state:9}  {more}".rstrip())
+    output.report(row, f"{member.job_id}  {member.state:9}  {more}".rstrip())
 
 
 def dead_members(client: Client, job: str) -> list[RunKey]:

@@ -61,7 +61,7 @@ def test_a_job_runs_after_stored_jobs_and_the_rows_of_a_file(box):
     box.advance("1h")
     assert box.client.get(job).state == "succeeded"
     assert [json.loads(line)["result"] for line in rota("members", job, "--json").splitlines()] == [2, 4, 6, 6]
-    assert rota("members", job).splitlines()[0].split() == [short(first), "succeeded", "2"]
+    assert rota("members", job).splitlines()[0].split() == [first, "succeeded", "2"]
     assert rota("members", job, "--state", "dead") == "no dead members\n"
 
 
