@@ -28,7 +28,8 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.dead import DeadResult
 from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
 from rota.sched.model.filters import JobKeywords, RunKeywords
-from rota.sched.model.request import KeywordOptions, Options
+from rota.sched.model.request import Options
+from rota.sched.model.submission import KeywordOptions
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.views import JobView
 from rota.sched.timing.schedule import Schedule

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from rota.sched.model.needs import BatchMember as BatchMember
     from rota.sched.model.on_dead import DeadRun as DeadRun
     from rota.sched.model.policy import Retry as Retry
-    from rota.sched.model.request import Submission as Submission
+    from rota.sched.model.submission import Submission as Submission
     from rota.sched.store.status import StatusView as StatusView
     from rota.sched.store.views import CauseRow as CauseRow
     from rota.sched.store.views import DayRow as DayRow
@@ -92,7 +92,7 @@ _HOMES = {
     "model.needs": "BatchMember",
     "model.on_dead": "DeadRun",
     "model.policy": "Retry",
-    "model.request": "Submission",
+    "model.submission": "Submission",
     "store.status": "StatusView",
     "store.views": "CauseRow DayRow JobRow JobView RunRow",
     "timing.schedule": "Schedule When after at cron every",

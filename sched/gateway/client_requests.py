@@ -11,11 +11,12 @@ from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError, Store
 from rota.sched.base.ids import check_target, new_job_id
 from rota.sched.gateway.schemas import BODY_LIMIT
 from rota.sched.model.edits import Cancel
+from rota.sched.model.family import check_once
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.names import split_handler
 from rota.sched.model.needs import check_size, listed
 from rota.sched.model.policy import OWN, given
-from rota.sched.model.request import Submission, check_once, new_job
+from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:

@@ -10,33 +10,35 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from dataclasses import replace
+from functools import lru_cache, partial
 from json.encoder import encode_basestring as _string
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar, Unpack, get_args
+from typing import TYPE_CHECKING, Any, TypedDict, Unpack, get_args
 
-from rota.sched.base.arguments import check_filled, check_flags, check_text, quoted
+from rota.sched.base.arguments import check_filled, check_text, quoted
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
-from rota.sched.base.ids import NAME, check_name, check_target, new_job_id
+from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
-from rota.sched.model.job import Call, JobRef, NewJob, OnConflict
+from rota.sched.model.family import Family
+from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
-from rota.sched.model.needs import check_size, listed
 from rota.sched.model.parent import PARENT, carried
 from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy
+from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
+from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`
+from rota.sched.model.submission import check_known
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Mapping
     from datetime import date, datetime
 
     from rota.sched.model.policy import Duration, Retry
     from rota.sched.timing.policies import DstGap, DstOverlap, Overlap
     from rota.sched.timing.schedule import Misfire, When
 
-T = TypeVar("T")
 
 JSON_LIMIT = 64 * 1024
 """The size limit of arguments, results and checkpoints, in bytes of JSON (UTF-8)."""
@@ -44,7 +46,6 @@ SCOPE_LIMIT = 600
 REASON_LIMIT = 500
 """The longest reason or note, in characters."""
 
-_NOW = Once()
 
 _dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), sort_keys=True, allow_nan=False).encode
 
@@ -74,90 +75,6 @@ class Parts(TypedDict, total=False):
     queue: str | None
 
 
-class KeywordOptions(TypedDict, total=False):
-    """The options that `Submission` does not take by position."""
-
-    expect: Duration | None
-    on_conflict: OnConflict | None
-    meta: Mapping[str, Any] | None
-    needs: Iterable[Any] | None
-    regardless: bool | None
-
-
-_NOT_GIVEN: Any = object()
-
-
-class _Option(Generic[T]):
-    """An attribute of a submission whose value is in its `options`. None if it is not there."""
-
-    def __set_name__(self, owner: type, name: str) -> None:
-        self._name = name
-
-    def __get__(self, item: Submission | None, owner: type) -> T | None:
-        return None if item is None else item.options.get(self._name)  # type: ignore[return-value]
-
-    def __set__(self, item: Submission, value: T | None) -> None:
-        changed: Any = {**item.options, self._name: value}  # a new one, because `copy.copy` shares the old one
-        item.options = changed
-
-
-@dataclass(init=False)
-class Submission:
-    """A job with options for `Client.submit_many`. It takes the same arguments as `Client.submit`, except `connection`.
-
-        client.submit_many([Submission(send_invoice.call(invoice_id=n), key=f"batch-{n}") for n in range(1000)])
-
-    Each argument is also an attribute, and `options` has the given options by name. `dataclasses.replace` returns a changed copy.
-
-    Args:
-        call: the handler and its arguments, from `handler.call(...)`.
-        when: the time or schedule. Default: now.
-        key, name, queue, tenant, retry, timeout, expires, expect, on_conflict, meta, needs, regardless: as for `Client.submit`.
-    """
-
-    call: Call
-    when: When
-    key: _Option[str] = _Option()
-    name: _Option[str] = _Option()
-    queue: _Option[str] = _Option()
-    tenant: _Option[str] = _Option()
-    retry: _Option[Retry | Mapping[str, Any]] = _Option()
-    timeout: _Option[Duration] = _Option()
-    expires: _Option[Duration] = _Option()
-    expect: _Option[Duration] = _Option()
-    on_conflict: _Option[OnConflict] = _Option()
-    meta: _Option[Mapping[str, Any]] = _Option()
-    needs: _Option[Iterable[Any]] = _Option()
-    regardless: _Option[bool] = _Option()
-
-    __hash__ = object.__hash__  # two equal submissions are two jobs, so a set has to keep both
-
-    def __init__(  # noqa: PLR0913, PLR0917 - the fields of the request
-        self,
-        call: Call,
-        when: When = Once(),  # noqa: B008 - immutable
-        key: str | None = _NOT_GIVEN,
-        name: str | None = _NOT_GIVEN,
-        queue: str | None = _NOT_GIVEN,
-        tenant: str | None = _NOT_GIVEN,
-        retry: Retry | Mapping[str, Any] | None = _NOT_GIVEN,
-        timeout: Duration | None = _NOT_GIVEN,
-        expires: Duration | None = _NOT_GIVEN,
-        **options: Unpack[KeywordOptions],
-    ) -> None:
-        _check_known(options)  # now, because `dataclasses.replace` would drop an unknown one
-        self.call = call
-        self.when = when
-        values = zip(Options.__annotations__, (key, name, queue, tenant, retry, timeout, expires), strict=False)
-        chosen: Any = {option: value for option, value in values if value is not _NOT_GIVEN} | options
-        if chosen.get("needs") is not None:  # a generator would be empty for a second submit
-            chosen["needs"] = listed(chosen["needs"])
-        self.options: Options = chosen
-
-
-Submittable = Call | tuple[Call, "When"] | Submission
-
-
 def new_job(
     call: Call,
     when: When,
@@ -177,9 +94,9 @@ def new_job(
     if plain and _named(call) and not _carries(call):
         own = replace(NO_POLICY, trace=trace) if (trace := current()) else NO_POLICY
         return _plain_job(call, when, own, submitter)
-    _check_known(options)
+    check_known(options)
     if options.get("needs") is not None or options.get("regardless") is not None:
-        return _Family(scope, submitter).waiter(call, when, options)
+        return Family(partial(new_job, scope=scope, submitter=submitter), _member_request).waiter(call, when, options)
     _check_kinds(call, when)
     check_name(call.handler, "handler")
     key, name, queue, parent = options.get("key"), options.get("name"), options.get("queue"), PARENT.get()
@@ -204,81 +121,9 @@ def new_job(
     return NewJob(new_job_id(), queue, call.handler, args, when, *identity, own, submitter, on_conflict, call.returns)
 
 
-@dataclass
-class _Family:
-    """Builds a job with its members. A `Submission` is one job, however many of them need it. Each call is a job of its own."""
-
-    scope: str = ""
-    submitter: str | None = None
-    made: dict[Submission, NewJob | None] = field(default_factory=dict)
-    hashes: dict[str, str] = field(default_factory=dict)
-    size: int = 0
-
-    def waiter(self, call: Call, when: When, options: Options, depth: int = 0) -> NewJob:
-        own: Any = dict(options)
-        needs, regardless = own.pop("needs", None), own.pop("regardless", None)
-        check_flags(regardless=False if regardless is None else regardless)
-        job = new_job(call, when, scope=self.scope, submitter=self.submitter, **own)
-        if needs is None:
-            if regardless:
-                raise UsageError("regardless is for jobs that wait for others: give needs, or leave it out")
-            return job
-        if not isinstance(when, Once):
-            raise UsageError(
-                "needs is for jobs that run once: let the schedule's handler submit the job with its needs"
-            )
-        items = listed(needs)
-        self.size += len(items)
-        check_size(self.size, depth)
-        members = tuple(self._members(items, depth))
-        if not members:
-            return job
-        kind = "end" if regardless else "success"
-        request = job.request and _digest([job.request, kind, *map(self._hash, members)])
-        return job._replace(needs=members, policy=replace(job.policy, needs=kind), request=request)
-
-    def _members(self, items: Sequence[object], depth: int) -> Iterator[NewJob | str]:
-        for n, item in enumerate(items):
-            try:
-                yield self._member(item, depth)
-            except UsageError as error:
-                raise UsageError(str(error) if depth > 2 else f"needs, item {n}: {error}") from None
-
-    def _member(self, item: Any, depth: int) -> NewJob | str:
-        if isinstance(item, JobRef | str):
-            check_target(text := item if isinstance(item, str) else item.id)
-            return text
-        if isinstance(item, Submission):
-            if item not in self.made:
-                self.made[item] = None
-                self.made[item] = self.waiter(item.call, item.when, item.options, depth + 1)
-            if (job := self.made[item]) is None:
-                raise UsageError(f"the submission of {item.call.handler} needs itself, so it could never start")
-        else:
-            call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, _NOW)
-            job = new_job(call, when, scope=self.scope, submitter=self.submitter)
-        check_once(job)
-        return job
-
-    def _hash(self, member: NewJob | str) -> str:
-        """Stands for a member in the request of its waiter."""
-        if isinstance(member, str):
-            return member
-        if member.id not in self.hashes:
-            own = Policy(**{name: getattr(member.policy, name) for name in (*OWN, "needs")})
-            request = request_hash(member.handler, member.args, member.queue, member.tenant, member.when, own)
-            self.hashes[member.id] = _digest([request, member.key, *map(self._hash, member.needs)])
-        return self.hashes[member.id]
-
-
-def check_once(member: NewJob) -> None:
-    """Raises UsageError for a member that is a schedule."""
-    if isinstance(member.when, Schedule):
-        raise UsageError(f"{member.handler} has a schedule, which has many runs: give members that run once")
-
-
-def _digest(parts: list[str | None]) -> str:
-    return hashlib.sha256(_dumps(parts).encode()).hexdigest()
+def _member_request(job: NewJob) -> str:
+    own = Policy(**{name: getattr(job.policy, name) for name in (*OWN, "needs")})
+    return request_hash(job.handler, job.args, job.queue, job.tenant, job.when, own)
 
 
 def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
@@ -352,7 +197,7 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
             elif options.get("needs") is None:
                 jobs.append(new_job(call, when, **options))
             else:
-                jobs.append((family := _Family()).waiter(call, when, options))
+                jobs.append((family := Family(new_job, _member_request)).waiter(call, when, options))
                 members += [(n, member) for member in family.made]
             last = same
         except UsageError as error:
@@ -404,11 +249,6 @@ def request_hash(  # noqa: PLR0913, PLR0917 - the whole request
     request = [handler, queue, tenant, when.to_json(), *([own.to_json()] if own else [])]
     text = f"[{_dumps(request)},{args}]"
     return hashlib.sha256(text.encode()).hexdigest()
-
-
-def _check_known(options: Mapping[str, object]) -> None:
-    if unknown := options.keys() - Options.__optional_keys__:
-        raise UsageError(f"unknown option {min(unknown)!r}: use {', '.join(Options.__annotations__)}")
 
 
 def _check_kinds(call: object, when: object) -> None:

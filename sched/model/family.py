@@ -1,0 +1,103 @@
+"""Validates the `needs` of a submit before any I/O, and builds the members. Pure."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import check_flags
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_target
+from rota.sched.model.job import JobRef
+from rota.sched.model.needs import check_size, listed
+from rota.sched.model.submission import Submission
+from rota.sched.timing.schedule import Once, Schedule
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from rota.sched.model.job import Call, NewJob, Options
+    from rota.sched.timing.schedule import When
+
+_NOW = Once()
+
+
+@dataclass
+class Family:
+    """Builds a job with its members. A `Submission` is one job, however many of them need it. Each call is a job of its own.
+
+    new_job: builds a job without members.
+    request_of: returns the hash of a job's request, without its members.
+    """
+
+    new_job: Callable[..., NewJob]
+    request_of: Callable[[NewJob], str]
+    made: dict[Submission, NewJob | None] = field(default_factory=dict)
+    hashes: dict[str, str] = field(default_factory=dict)
+    size: int = 0
+
+    def waiter(self, call: Call, when: When, options: Options, depth: int = 0) -> NewJob:
+        own: Any = dict(options)
+        needs, regardless = own.pop("needs", None), own.pop("regardless", None)
+        check_flags(regardless=False if regardless is None else regardless)
+        job = self.new_job(call, when, **own)
+        if needs is None:
+            if regardless:
+                raise UsageError("regardless is for jobs that wait for others: give needs, or leave it out")
+            return job
+        if not isinstance(when, Once):
+            raise UsageError(
+                "needs is for jobs that run once: let the schedule's handler submit the job with its needs"
+            )
+        items = listed(needs)
+        self.size += len(items)
+        check_size(self.size, depth)
+        members = tuple(self._members(items, depth))
+        if not members:
+            return job
+        kind = "end" if regardless else "success"
+        request = job.request and _digest([job.request, kind, *map(self._hash, members)])
+        return job._replace(needs=members, policy=replace(job.policy, needs=kind), request=request)
+
+    def _members(self, items: Sequence[object], depth: int) -> Iterator[NewJob | str]:
+        for n, item in enumerate(items):
+            try:
+                yield self._member(item, depth)
+            except UsageError as error:
+                raise UsageError(str(error) if depth > 2 else f"needs, item {n}: {error}") from None
+
+    def _member(self, item: Any, depth: int) -> NewJob | str:
+        if isinstance(item, JobRef | str):
+            check_target(text := item if isinstance(item, str) else item.id)
+            return text
+        if isinstance(item, Submission):
+            if item not in self.made:
+                self.made[item] = None
+                self.made[item] = self.waiter(item.call, item.when, item.options, depth + 1)
+            if (job := self.made[item]) is None:
+                raise UsageError(f"the submission of {item.call.handler} needs itself, so it could never start")
+        else:
+            call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, _NOW)
+            job = self.new_job(call, when)
+        check_once(job)
+        return job
+
+    def _hash(self, member: NewJob | str) -> str:
+        """Stands for a member in the request of its waiter."""
+        if isinstance(member, str):
+            return member
+        if member.id not in self.hashes:
+            self.hashes[member.id] = _digest([self.request_of(member), member.key, *map(self._hash, member.needs)])
+        return self.hashes[member.id]
+
+
+def check_once(member: NewJob) -> None:
+    """Raises UsageError for a member that is a schedule."""
+    if isinstance(member.when, Schedule):
+        raise UsageError(f"{member.handler} has a schedule, which has many runs: give members that run once")
+
+
+def _digest(parts: list[str | None]) -> str:
+    return hashlib.sha256(json.dumps(parts).encode()).hexdigest()
