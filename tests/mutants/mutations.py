@@ -1321,4 +1321,32 @@ MUTATIONS = (
         (Edit("sched/store/common/submit_needs.py", "add_edges([*edges, *added])", "add_edges(edges)"),),
         (ON_SQLITE + "test_a_member_adds_members_to_each_job_that_needs_it",),
     ),
+    Mutation(
+        "backfill-overlooks-dead-ticks",
+        0,
+        (
+            Edit(
+                "sched/store/postgres/jobs/backfill.py", "from rota.dead where {_WITHIN}", "from rota.dead where false"
+            ),
+        ),
+        (CONFORMANCE + "test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_cancelled_and_discarded_ones",),
+    ),
+    Mutation(
+        "backfill-trusts-outdated-history",
+        0,
+        (Edit("sched/store/common/backfill.py", "job.changes, kept_from)", 'job.changes, "")'),),
+        ("tests/store/test_backfill.py::test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap",),
+    ),
+    Mutation(
+        "live-ticks-overlap-a-backfill",
+        0,
+        (Edit("sched/model/planning.py", "step.fire if beside else waiting", "waiting"),),
+        (CONFORMANCE + "test_a_live_tick_waits_for_the_running_backfill_and_then_goes_first",),
+    ),
+    Mutation(
+        "backfill-satisfies-expect",
+        0,
+        (Edit("sched/store/postgres/upkeep/overdue.py", " and not {BACKFILLED}", ""),),
+        (CONFORMANCE + "test_a_backfilled_success_does_not_satisfy_expect_even_after_a_redrive",),
+    ),
 )
