@@ -6,6 +6,7 @@ runs in the same transaction. After an interruption, the same request continues 
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
 from rota.sched.base.arguments import check_callback, check_flags
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
     Progress = Callable[[Backfilled, int], object]
     """Called after each batch with its result and the number of ticks in the range. An exception stops the backfill."""
+
+_PAUSE, _FOR_A_CLAIM = 0.05, 1.1
+"""The seconds between two batches, in which the schedule is not locked. A scheduler that has found it locked returns after a second."""
 
 
 def backfilling(store: Store, how: Backfill, per_second: float | None, progress: Progress | None) -> Plan[Backfilled]:
@@ -50,7 +54,7 @@ def _walk(store: Statements, how: Backfill, progress: Progress | None = None, to
     result = Backfilled(how.job)
     rest: Backfill | None = how
     while rest is not None:
-        batch, rest = yield next_batch(store, rest)
+        batch, rest = yield replace(next_batch(store, rest), reads=how.dry)
         result.add(batch)
         if progress is not None:
             progress(batch, total)
@@ -58,6 +62,8 @@ def _walk(store: Statements, how: Backfill, progress: Progress | None = None, to
             raise UsageError(
                 f"the range has more than {MOST_TICKS} ticks: end it before {rest.start}, and backfill the rest afterwards"
             )
+        if rest is not None and not how.dry:
+            yield _FOR_A_CLAIM if rest.tick_due else _PAUSE
     return result
 
 

@@ -39,6 +39,10 @@ PORTION = 1000
 """The most ticks that one transaction looks at."""
 MOST_TICKS = 100_000
 """The most ticks in the range of one backfill."""
+GIVE_WAY = 0.001
+"""Held runs start in the order of their due times. So when a live tick is held, the backfilled runs of its schedule become due later,
+by this many seconds for each of them. The more there are, the less often they have to move. Admission takes the rest of it back.
+"""
 UNKNOWN = "unknown"
 _NO_RECORD = "history has no record of it, so it may have run"
 _SETTLED = {"succeeded": "succeeded", "dead": "dead"} | {str(state): "alive" for state in STATES}
@@ -99,6 +103,7 @@ class Backfill(NamedTuple):
     spacing: the time between the starts of two runs, in seconds. 0 starts them at once.
     unknown: also run the unknown ticks.
     due_from: the earliest due time of the next run.
+    tick_due: whether the schedule had a due tick during the last batch, whose lock may have kept a scheduler from claiming it.
     """
 
     job: str
@@ -109,6 +114,7 @@ class Backfill(NamedTuple):
     unknown: bool = False
     dry: bool = False
     due_from: datetime | None = None
+    tick_due: bool = False
 
 
 class Recorded(NamedTuple):

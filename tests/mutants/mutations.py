@@ -1334,7 +1334,7 @@ MUTATIONS = (
     Mutation(
         "backfill-trusts-outdated-history",
         0,
-        (Edit("sched/store/common/backfill.py", "job.changes, kept_from)", 'job.changes, "")'),),
+        (Edit("sched/store/common/backfill.py", ", kept_from)", ', "")'),),
         ("tests/store/test_backfill.py::test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap",),
     ),
     Mutation(

@@ -118,7 +118,8 @@ def test_a_skipped_row_that_has_outlived_the_later_success_makes_no_gap(nightly)
     assert gap.reason == "unknown"
 
 
-def test_the_grants_of_a_worker_are_enough(house, store_url):
+def test_a_backfill_needs_the_grants_of_a_worker_and_a_dry_run_those_of_a_reader(house, store_url):
     house.submit(house.job(when=cron("0 2 * * *", overlap="skip"), name="nightly"))
-    with Client.open(trust.as_role("worker", store_url)) as client:
-        assert len(client.backfill("nightly", "2020-01-01", "2020-01-03", unknown=True).runs) == 3
+    for role, dry in (("reader", True), ("worker", False)):
+        with Client.open(trust.as_role(role, store_url)) as client:
+            assert len(client.backfill("nightly", "2020-01-01", "2020-01-03", unknown=True, dry_run=dry).runs) == 3

@@ -2,12 +2,13 @@
 
 History has no unique key. So each batch locks the schedule, as a claim does, and then reads its live, dead and ended runs in one
 snapshot. A run that moves meanwhile is in exactly one of these places, and nothing adds a run without the lock, except a redrive of
-a run that the snapshot has as dead.
+a run that the snapshot has as dead. A dry run locks nothing.
 """
 
 from __future__ import annotations
 
 from abc import abstractmethod
+from datetime import datetime
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
@@ -21,13 +22,14 @@ from rota.sched.model.run import shifted
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from datetime import datetime
 
     from rota.sched.model.access import Sender
     from rota.sched.store.common.changes import StoredJob
+    from rota.sched.store.views import Row, RowKind
     from rota.sched.timing.schedule import Schedule
 
 
@@ -53,6 +55,8 @@ class Statements(Backfilling, Finding, Protocol):
 
     def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]: ...
 
+    def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]: ...
+
     def clock(self) -> Steps[datetime]: ...
 
 
@@ -60,22 +64,25 @@ class Statements(Backfilling, Finding, Protocol):
 def next_batch(store: Statements, how: Backfill) -> Steps[tuple[Backfilled, Backfill | None]]:
     """Backfills the first ticks of a range. Returns the result, and the request for the rest."""
     job_id = yield from find_job(store, how.job)
-    job = yield from store.lock_job(job_id, None)
+    if not how.dry:
+        yield from store.lock_job(job_id, None)
+    job = next(iter((yield from store.rows("job", Filter(job=job_id)))), None)
     if job is None:
         raise NotFound(f"job {short(job_id)} has ended, so the store has no schedule to backfill: submit new jobs")
     schedule = _schedule(job_id, job)
+    cursor = datetime.fromisoformat(job["scheduled_for"])
     start, end = rules.instants(how, schedule.tz)
-    ticks = list(islice(rules.passed_ticks(schedule, job.scheduled_for, start, end), PORTION + 1))
-    batch = Backfilled(job_id, len(ticks[:PORTION]), paused=job.paused)
-    if job.scheduled_for <= end and job.next_run_at <= job.now:
-        batch.unfired = rfc3339(job.scheduled_for)
+    ticks = list(islice(rules.passed_ticks(schedule, cursor, start, end), PORTION + 1))
+    batch = Backfilled(job_id, len(ticks[:PORTION]), paused=job["paused"])
+    if cursor <= end and job["next_run_at"] <= rfc3339((yield from store.clock())):
+        batch.unfired = job["scheduled_for"]
     if not ticks:
         return batch, None
     texts = [rfc3339(tick) for tick in ticks[:PORTION]]
     rows = yield from store.recorded(job_id, texts[0], texts[-1])
     keep, now = (yield from store.kept_seconds()), (yield from store.clock())
     kept_from = "" if keep is None else shifted(rfc3339(now), -keep)[:10]  # stores drop whole days
-    batch.gaps, batch.left = rules.find_gaps(texts, rows, job.changes, kept_from)
+    batch.gaps, batch.left = rules.find_gaps(texts, rows, job["changes"], kept_from)
     if how.spacing:  # the rate also counts the runs of an interrupted backfill
         how = rules.after(how, [row.at for row in rows if row.backfilled and row.state in STATES])
     fills = rules.fills([gap for gap in batch.gaps if how.unknown or gap.reason != UNKNOWN], how, now)
@@ -83,14 +90,15 @@ def next_batch(store: Statements, how: Backfill) -> Steps[tuple[Backfilled, Back
         yield from store.add_fills(job_id, schedule, fills)
     batch.runs = [RunKey(job_id, fill.tick) for fill in fills]
     rest = rules.after(how, [fill.due_at for fill in fills])._replace(job=job_id, start=rfc3339(ticks[-1]), end=end)
-    return batch, rest if len(ticks) > PORTION else None
+    due = not job["paused"] and job["next_run_at"] <= rfc3339((yield from store.clock()))
+    return batch, rest._replace(tick_due=due) if len(ticks) > PORTION else None
 
 
-def _schedule(job_id: str, job: StoredJob) -> Schedule:
+def _schedule(job_id: str, job: Row) -> Schedule:
     name = short(job_id)
-    if job.schedule is None:
+    if job["schedule"] is None:
         raise Refused(f"job {name} runs once, and only schedules have ticks to backfill: see `rota show {name}`")
-    schedule = stored_schedule(job.schedule)
+    schedule = stored_schedule(job["schedule"])
     if schedule is None:
         raise Refused(f"the schedule of job {name} cannot be computed: correct it with `rota update {name}`")
     return schedule

@@ -115,4 +115,5 @@ class Admission(Base):
         if states := turns.states_after(str(run.limits) for run in starting):
             limits = yield from find_limits(self, list(states))
             yield from self.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
+        starting = [run._replace(due_at=min(run.due_at, rfc3339(at))) for run in starting]  # see backfill.GIVE_WAY
         return (yield from self.dispatch(starting, member, rfc3339(at)))

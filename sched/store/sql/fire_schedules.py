@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
+from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Run, claimed, expiry, never_ran, shifted
@@ -104,13 +105,13 @@ class FireSchedules(Base):
         return (runs if member is None else (yield from self.dispatch(runs, member, now))), cancelled
 
     def _give_way(self, jobs: Collection[str], now: str) -> Steps[None]:
-        """Held runs start in the order of their due times. So backfilled runs become due again after each live tick that is held."""
+        """Lets the held ticks of these schedules go before their backfilled runs (GIVE_WAY)."""
         if not jobs:
             return
         unpublished = sa.or_(_r.state == "held", _r.ready_at.is_not(None))
         untouched = (_r.ended_at.is_(None), _r.begun_at.is_(None), _r.due_at <= now)
         runs = yield from self.lock_free_runs(_r.job_id.in_(jobs), t.BACKFILLED, unpublished, *untouched)
-        later = ((run, shifted(now, n / 1e6)) for n, run in enumerate(runs, 1))
+        later = ((run, shifted(now, len(runs) * GIVE_WAY + n / 1e6)) for n, run in enumerate(runs, 1))
         yield from self.write(run._replace(due_at=at, expires_at=expiry(at, run.policy)) for run, at in later)
 
     def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:

@@ -131,7 +131,7 @@ turn as materialized (
   select id, tick, limits, coalesce({gates("next", "id", alone("next"))} = limits collate "C", false) as starts from next
 )
 update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
-  scheduler = %(member)s, claimed_at = clock_timestamp(), dispatched_at = null,
+  scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end
 from turn x where {SAME_RUN}
 returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
+from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.store.common.declarations import catch_up
@@ -28,7 +29,6 @@ from rota.sched.store.postgres.fragments import (
     NO_OWN_RUN,
     REMEMBER,
     SAME_JOB,
-    SAME_RUN,
     array,
     columns,
     gates,
@@ -78,15 +78,19 @@ OWN_RUNS = (
     f"select {tick('scheduled_for')} from rota.run where job_id = %(id)s and not {BACKFILLED} order by scheduled_for"
 )
 
-# Held runs start in the order of their due times. So backfilled runs become due again after each live tick that is held.
-GIVE_WAY = f"""
+# Lets the held ticks of these schedules go before their backfilled runs (GIVE_WAY).
+POSTPONE = f"""
 with behind as materialized (
-  select job_id as id, scheduled_for as tick from rota.run
+  select job_id as id, scheduled_for as tick, ctid as place from rota.run
   where job_id = any(%(ids)s::uuid[]) and {BACKFILLED} and ready_at is not null and begun_at is null and due_at <= now()
   order by 1, 2 for update skip locked
 )
 update rota.run r set due_at = x.at, expires_at = r.expires_at + (x.at - r.due_at)
-from (select *, now() + row_number() over (partition by id order by tick) * interval '1 us' as at from behind) x where {SAME_RUN}
+from (
+  select place, now() + count(*) over (partition by id) * interval '{GIVE_WAY} s'
+    + row_number() over (partition by id order by tick) * interval '1 us' as at
+  from behind) x
+where r.ctid = x.place
 """
 
 # Applies the plans for due schedules: moves cursors forward, and turns ticks into runs or rows of history.
@@ -160,7 +164,7 @@ class FireSchedules(Shared):
             fired = yield Query(ADVANCE, {"member": member, **arrays(plan)})
             if len(fired) < len(plan.fired):
                 published = {job_id for _, job_id, *_ in fired}
-                yield Query(GIVE_WAY, {"ids": sorted({each.job_id for each in plan.fired} - published)})
+                yield Query(POSTPONE, {"ids": sorted({each.job_id for each in plan.fired} - published)})
         # Update the state last: after a deadlock, everything above runs again.
         me.schedules.walked(walk, due or [], plan.now, limit, limit)
         me.any_free, me.poll_at = False, 0.0
