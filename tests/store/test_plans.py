@@ -209,6 +209,15 @@ def test_outdated_statistics_do_not_slow_down_batches(house):
         assert read <= 3 * len(rows), txn.name
 
 
+def test_the_number_of_runs_of_one_job_does_not_slow_down_their_begin(house):
+    """A backfill gives one job thousands of runs."""
+    runs = RUNS.replace("gen_random_uuid()", f"'{new_job_id()}'::uuid")
+    house.sql(runs.replace("date_trunc('hour', now())", "now() + n * interval '1 s'"), 10_000)
+    rows = house.sql(f"select {KEY}, dispatch from rota.run where state = 'waiting' order by dispatch limit 100")
+    plan = Plan(house, house.store.begin(house.join(), [(RunKey(job, tick), number) for job, tick, number in rows]))
+    assert plan.buffers < 20 * len(rows)
+
+
 def test_a_new_store_claims_as_fast_as_an_old_one(house):
     """The statistics are from a time when the store was nearly empty. Without SAME_JOB (sched/store/postgres/fragments.py), each claim
     compared each of its jobs with all stored ones.

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
 from datetime import UTC, date, datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 from rota import App, Context, NotFound, Refused, Unreachable, UsageError, after, cron, every
 from rota.sched.client import backfill as plan
 from rota.sched.store.base import BaseStore
 from rota.sched.store.common import backfill as steps
+from rota.sched.store.conformance.testbed import House
 from rota.testing import Sandbox
 
 app = App("reports")
@@ -110,7 +113,8 @@ def test_a_backfilled_tick_is_unknown_and_not_missed_once_history_has_dropped_it
     assert backfilled(box, "2030-03-29", "2030-03-29") == ["03-29 02:00"]
     box.advance("16d")
     assert reasons(box) == ["pause"] * 4
-    box.client.run(box.client.store._forget(14 * 86_400.0))  # the sandbox itself keeps all history
+    with closing(House(SimpleNamespace(store=box.client.store))) as house:
+        house.keep_house()  # the sandbox itself keeps all history
     assert reasons(box) == ["unknown"] * 5
 
 

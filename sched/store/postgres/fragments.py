@@ -245,9 +245,10 @@ def same_run(row: str) -> str:
     """SQL that matches run `r` with the `id` and `tick` of a row, in a form that leaves the planner only a lookup by primary key.
 
     With `=`, the planner can choose a scan of the whole index. It did so after an ANALYZE of a nearly empty table that grew later:
-    128 of 20,000 runs took 2 s instead of 2 ms.
+    128 of 20,000 runs took 2 s instead of 2 ms. With a comparison of rows, a lookup reads all later runs of the job, and a backfill
+    makes thousands.
     """
-    return f"(r.job_id, r.scheduled_for) >= ({row}.id, {row}.tick) and (r.job_id, r.scheduled_for) <= ({row}.id, {row}.tick)"
+    return f"r.job_id = any(array[{row}.id]) and r.scheduled_for >= {row}.tick and r.scheduled_for <= {row}.tick"
 
 
 SAME_RUN = same_run("x")

@@ -46,8 +46,8 @@ if TYPE_CHECKING:
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
-_FREE = """(r.xmax = 0 or exists (select from rota.run o where (o.job_id, o.scheduled_for) >= (r.job_id, r.scheduled_for)
-    and (o.job_id, o.scheduled_for) <= (r.job_id, r.scheduled_for) for update skip locked))"""
+_FREE = """(r.xmax = 0 or exists (select from rota.run o where o.job_id = any(array[r.job_id])
+    and o.scheduled_for >= r.scheduled_for and o.scheduled_for <= r.scheduled_for for update skip locked))"""
 """False if another transaction has locked run `r`.
 
 A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
