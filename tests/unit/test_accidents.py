@@ -115,6 +115,7 @@ REQUESTS = {
     "resume_queue": ({"queue": "shop"}, ()),
     "wait": ({"target": "hourly", "timeout": 0}, ()),
     "apply": ({"app": app}, ()),
+    "backfill": ({"target": "hourly", "start": "2020-01-01", "end": "2020-01-01", "dry_run": True}, ()),
     "cancel": ({"target": "hourly"}, RunKeywords.__annotations__),
     "jobs": ({}, JobKeywords.__annotations__),
     "schedules": ({}, JobKeywords.__annotations__),
@@ -234,6 +235,7 @@ def test_each_option_and_argument_refuses_an_empty_value(words, tmp_path, monkey
     for each in parameters:
         for empty in ("", " \t"):
             given = [empty if other is each else "x" for other in arguments]
+            given += [f"{other.opts[0]}=x" for other in parameters if other.required and other not in arguments]
             given += [] if each in arguments else [each.opts[0], empty]
             done = CliRunner().invoke(commands, [*words, *given])
             name = each.metavar if each in arguments else each.opts[0]
