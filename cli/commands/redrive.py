@@ -14,20 +14,24 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
+from rota.cli.commands.needs import dead_members
 from rota.cli.common import command
 from rota.cli.options import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, count, flag, json_object, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Unreachable, UsageError
-from rota.sched.model.dead import ELSEWHERE, SPARED
+from rota.sched.model.dead import ELSEWHERE, SPARED, DeadResult
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
     from typing import Self
 
     from rich.progress import Progress
-    from rota.sched.model.dead import DeadResult
+    from rota.sched.base.ids import RunKey
+    from rota.sched.client.client import Client
 
 WHICH = {
     "runs": several("RUN", "Dead runs, as `rota dead` prints them: JOB@TIME. A job stands for all its dead runs."),
+    "members_of": text("Select the dead members of this job, instead of runs or filters.", "ID"),
     **OF_RUNS,
     "everything": flag("--all", "Select all dead runs, instead of runs or filters."),
     "limit": count("The most runs to process. Default: all that match."),
@@ -39,6 +43,7 @@ WHICH = {
 @command(
     "rota redrive 0199c1d2-7b31-7c0e@2026-11-30T02:00:00.000000Z",
     "rota redrive invoice-7",
+    "rota redrive --members-of report-7",
     "rota redrive --handler send_invoice --error timeout --since 2h --rate 10/s",
     "rota redrive --all --max-redrives 3 --dry-run",
     options={
@@ -54,10 +59,9 @@ def redrive(
 
     Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
     """
-    per_second, which = rate_of(rate), keywords(which)
-    with common.client(store) as client, _Report("redriven", bool(runs), which["dry_run"]) as report:
-        done = client.redrive(*(runs or []), args=args, per_second=per_second, progress=report.portion, **which)
-        report.end(done, per_second)
+    which = {**keywords(which), "args": args, "per_second": rate_of(rate)}
+    with common.client(store) as client:
+        _carry_out(client, client.redrive, "redriven", runs or [], **which)
 
 
 @command(
@@ -69,8 +73,26 @@ def discard(runs: list[str] | None, store: str | None, **which: Any) -> None:
 
     Name the runs, or select them with filters. They move to history, with your name and the reason.
     """
-    with common.client(store) as client, _Report("discarded", bool(runs), which["dry_run"]) as report:
-        report.end(client.discard(*(runs or []), progress=report.portion, **keywords(which)))
+    with common.client(store) as client:
+        _carry_out(client, client.discard, "discarded", runs or [], **keywords(which))
+
+
+def _carry_out(
+    client: Client,
+    request: Callable[..., DeadResult],
+    verb: str,
+    runs: Sequence[str | RunKey],
+    members_of: str | None,
+    **which: Any,
+) -> None:
+    if members_of is not None:
+        filters = WHICH.keys() - DRY_RUN.keys()
+        if runs or which["everything"] or any(which.get(name) is not None for name in filters - {"everything"}):
+            raise UsageError("--members-of selects all dead members of a job: leave out runs, filters and limits")
+        runs = dead_members(client, members_of)
+    with _Report(verb, bool(runs), which["dry_run"]) as report:
+        done = request(*runs, progress=report.portion, **which) if runs or members_of is None else DeadResult()
+        report.end(done, which.get("per_second"))
 
 
 def rate_of(text: str | None) -> float | None:

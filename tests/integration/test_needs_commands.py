@@ -125,3 +125,22 @@ def test_cancel_takes_the_members_only_on_request(box):
     assert "3 jobs cancelled" in rota("cancel", job, "--members")
     assert "name that job" in rota("cancel", "--all", "--members", code=2)
     assert ran(box) == ["part"]
+
+
+@pytest.mark.parametrize(("verb", "outcome"), [("redrive", "succeeded"), ("discard", "cancelled")])
+def test_members_of_selects_the_dead_members_of_one_job_and_no_others(box, verb, outcome):
+    other, healthy = box.client.submit(part.call(-9)), batch(1)
+    job = batch(-1, -2, 3)
+    box.run_due()
+    assert rota(verb, "--members-of", healthy).startswith("no runs")
+    assert "there is no job" in rota(verb, "--members-of", "nothing", code=1)
+    for more in (["--all"], ["--queue", "shop"], ["--max-redrives", "0"], [other.id]):
+        assert "leave out" in rota(verb, "--members-of", healthy, *more, code=2)
+    assert rota(verb, "--members-of", job, "--dry-run").count("would be") == 2
+
+    remedy = box.client.explain(job)[0].remedy.split()[1:]
+    words = [*remedy, "--args", '{"n": 1}'] if verb == "redrive" else [verb, *remedy[1:]]
+    assert len(rota(*words).splitlines()) == 2
+    box.run_due()
+    assert box.client.get(job).state == outcome
+    assert [run["job_id"] for run in box.client.dead()] == [other.id]
