@@ -7,6 +7,8 @@ from collections import Counter
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+from rota.sched.base.ids import short
+
 from tests.crossings.model import expect
 from tests.crossings.world import Promise
 
@@ -27,6 +29,8 @@ CAUSES = {
     "replaces": {"replaces"},
     "no_scheduler": {"no scheduler"},
     "no_worker": {"no worker"},
+    "needs": {"members"},
+    "dead_member": {"dead member"},
 }
 """Codes of `explain`, each with the causes that make it true."""
 
@@ -57,6 +61,12 @@ class RunsWaitForACause(Promise):
 
     def _check_explanation(self, run: Run, causes: set[str]) -> None:
         reasons = self.world.client.explain(run.job.id)
+        for each in [each for each in reasons if each.text.startswith("It needs job ")]:
+            reasons.remove(each)
+            named = [member for member in _below(run.job) if each.text.startswith(f"It needs job {short(member.id)}")]
+            expect(named, f"explain says of {run}, which does not wait for this member: {each}")
+            true = each.code not in CAUSES or self._causes(named[0].run()) & CAUSES[each.code] or named[0].waits
+            expect(true or named[0].run().state == "running", f"explain says of {run}: {each}, but that is not true")
         said = f"explain says of {run}, which waits for {sorted(causes)}: {[each[:2] for each in reasons]}"
         codes, limits = {each.code for each in reasons}, re.findall(r"[Ll]imit (\S+) has held", said)
         expect(not codes & {"succeeded", "running", "dead", "cancelled", "unknown"}, said)
@@ -64,7 +74,7 @@ class RunsWaitForACause(Promise):
             expect(causes & CAUSES[code], f"{said}, but {code} is not true")
         if self.world.settled and not causes & {"paused", "queue paused", "no worker", "replaces"}:
             expect({f"limit {name}" for name in limits} <= causes, f"{said}, but the limit has room")
-        if not causes & {"published", "deferred", "not due"}:
+        if not causes & {"published", "deferred", "not due", "members"}:
             for cause, code in (("paused", "paused"), ("queue paused", "paused"), ("no scheduler", "no_scheduler")):
                 expect(cause not in causes or code in codes, f"{said}, and misses the cause {cause!r}")
 
@@ -78,6 +88,9 @@ class RunsWaitForACause(Promise):
             "no worker": not any(app.name == job.queue and job.handler in app.handlers for app in self.model.apps),
             "published": any(message.run is run for message in world.messages),
             "deferred": run.refused and run.refused[-1] + DEFERRED > now,
+            "members": job.waits,
+            "dead member": job.waits and any(member.run().state == "dead" for member in job.awaited),
+            "expired": job.may_expire(now),
             "replaces": any(old.run().state == "running" for old in job.replaces),
         }
         return {*(cause for cause, true in facts.items() if true), *self._full_limits(job)}
@@ -100,3 +113,8 @@ class RunsWaitForACause(Promise):
         since = world.now - PACE - timedelta(seconds=1 / rule.rate)
         recent = (job for at, job, customer in self._published if at > since and rule.customer in {None, customer})
         return bool(waiting) or any(rule.name in self.model.limits(job) for job in recent)
+
+
+def _below(job: Job) -> list[Job]:
+    """The members that a job waits for, and those that they wait for."""
+    return [each for member in job.awaited for each in (member, *_below(member))] if job.waits else []

@@ -16,19 +16,19 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Step = Callable[["World", "Dice"], None]
 
-STEPS: dict[Step, tuple[float, bool]] = {}
-"""Each step with its weight, and whether every seed uses it."""
+STEPS: dict[Step, tuple[float, bool, int]] = {}
+"""Each step with its weight, whether every seed uses it, and the first seed that knows it."""
 
 
 class Impossible(Exception):  # noqa: N818 - no error
     """The world has nothing for this step. The machine draws another one."""
 
 
-def step(weight: float, *, always: bool = False) -> Callable[[Step], Step]:
-    """Adds a step to the machine."""
+def step(weight: float, *, always: bool = False, since: int = 0) -> Callable[[Step], Step]:
+    """Adds a step to the machine. Seeds below `since` do the same as without it."""
 
     def add(function: Step) -> Step:
-        STEPS[function] = weight, always
+        STEPS[function] = weight, always, since
         return function
 
     return add
@@ -43,7 +43,11 @@ class Dice(random.Random):
         self.handlers = self.sample(every, self.choice((1, 2, 2, 4)))
         self.customers = self.sample(CUSTOMERS, self.choice((2, 2, 4)))
         by_name = sorted(STEPS.items(), key=lambda item: item[0].__name__)
-        self._weights = {each: weight * (always or self.choice((0, 1, 3))) for each, (weight, always) in by_name}
+        self._weights = {
+            each: weight * (always or self.choice((0, 1, 3)))
+            for each, (weight, always, since) in by_name
+            if seed >= since
+        }
 
     def step(self) -> Step:
         return self.choices([*self._weights], [*self._weights.values()])[0]

@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING
 
 from rota import Client
 
-from tests.crossings import causes, promises, steps_of_members, steps_of_operators, steps_of_programs
+from tests.crossings import (
+    backfills,
+    batches,
+    causes,
+    promises,
+    steps_of_members,
+    steps_of_operators,
+    steps_of_programs,
+)
 from tests.crossings.apps import VERSIONS
 from tests.crossings.dice import Dice, Impossible
 from tests.crossings.model import Finding, expect
@@ -21,6 +29,8 @@ if TYPE_CHECKING:
 STEPS = 120
 """The number of steps of a seed."""
 PROMISES = (
+    batches.JobsWaitForTheirMembers,  # first, because the others need what it learns
+    backfills.BackfillsLeaveTheScheduleAlone,
     promises.OneEffectForEachTick,
     promises.WritesCommitWithTheirRun,
     promises.NoTickIsLost,
@@ -61,7 +71,7 @@ def _take(step: Step, world: World, dice: Dice) -> None:
 
 
 def _clear_the_way(world: World) -> None:
-    """Ends all pauses, and finishes the deploys."""
+    """Ends all pauses, finishes the deploys, and redrives or discards dead members."""
     model = world.model
     world.say("the last deploy")
     if world.scheduler is None:
@@ -77,6 +87,9 @@ def _clear_the_way(world: World) -> None:
         world.client.resume_queue(model.paused_queues.pop())
     for scope in [scope for scope, until in model.pauses.items() if until > world.now + timedelta(days=1)]:
         steps_of_operators.end_pause(world, scope)
+    for run in model.runs("dead"):
+        if any(job.alive and run.job in job.needs for job in model.jobs.values()):
+            (batches.discard if run.job.key else steps_of_operators.revive)(world, run)
 
 
 def _run_the_rest(world: World) -> None:
@@ -85,7 +98,8 @@ def _run_the_rest(world: World) -> None:
     for _ in range(2 * len(left) + 5):
         if not left:
             return
-        world.wait(max(timedelta(seconds=62), min(run.due for run in left) - world.now))
+        due = min((run.due for run in left if not run.job.waits), default=world.now)
+        world.wait(max(timedelta(seconds=62), due - world.now))
         world.publish()
         world.tell("stepped")
         for message in list(world.messages):

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
     from rota import App, Limit
 
 NEVER = START + timedelta(days=365_000)
+HISTORY = timedelta(days=13)
+"""The store knows each run for at least this time after its end."""
+FAILED = ("cancelled", "expired", "discarded")
 
 Scope = tuple[str, str | None]
 """The name of a limit, and a customer or None for all."""
@@ -42,6 +45,11 @@ class Job:
     over: it is a schedule that a user or a deploy has ended.
     replaces: the earlier jobs with its key.
     most: the `max_runs` of a schedule.
+    expect, expires: these options, if it has them.
+    missed_live: the live ticks that were published, ended without success, and were then backfilled.
+    needs: its members.
+    waits: no scheduler has let it go yet.
+    explained: the states of its members when `explain` was last checked.
     runs: the runs of a schedule that were published, by tick. Another job has its one run from its submit on, under "".
     """
 
@@ -58,6 +66,13 @@ class Job:
     hours: int | None = None
     alone: bool = False
     most: int | None = None
+    expect: timedelta | None = None
+    expires: timedelta | None = None
+    missed_live: int = 0
+    needs: list[Job] = field(default_factory=list)
+    regardless: bool = False
+    waits: bool = False
+    explained: list[str] = field(default_factory=list)
     paused: bool = False
     cancelled: bool = False
     over: bool = False
@@ -76,6 +91,14 @@ class Job:
     def alive(self) -> bool:
         return not (self.cancelled or self.over) if self.recurring else self.run().alive
 
+    @property
+    def awaited(self) -> list[Job]:
+        """The members that keep it from running."""
+        return [job for job in self.needs if (job.alive if self.regardless else job.run().state != "succeeded")]
+
+    def may_expire(self, now: datetime) -> bool:
+        return self.expires is not None and now >= self.submitted + self.expires
+
     def cancel(self, *, running: bool) -> None:
         """Ends the runs that wait. With `running`, no attempt follows those that are running."""
         self.cancelled = True
@@ -91,17 +114,20 @@ class Run:
 
     due: the time before which it must not begin.
     published: a scheduler has published it at least once.
-    extra: a user has triggered it.
+    extra: a user has triggered or backfilled it.
+    stopped: the end of its latest attempt.
     last: the attempt that is running must not be followed by another.
     refused: the times at which workers did not know its handler or an argument.
     """
 
     job: Job
     tick: str
-    state: Literal["pending", "running", "succeeded", "dead", "cancelled"]
+    state: Literal["pending", "running", "succeeded", "dead", "cancelled", "expired", "discarded"]
     due: datetime = START
     published: bool = False
     extra: bool = False
+    backfilled: bool = False
+    stopped: datetime = START
     last: bool = False
     losses: int = 0
     refused: list[datetime] = field(default_factory=list)
@@ -112,6 +138,10 @@ class Run:
     @property
     def alive(self) -> bool:
         return self.state in {"pending", "running"}
+
+    @property
+    def ended(self) -> bool:
+        return self.state in {"succeeded", *FAILED}
 
 
 class Rule(NamedTuple):

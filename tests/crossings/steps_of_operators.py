@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tests.crossings.dice import Dice
-    from tests.crossings.model import Job, Scope
+    from tests.crossings.model import Job, Run, Scope
     from tests.crossings.world import World
 
 
@@ -59,7 +60,11 @@ def update_job(world: World, dice: Dice) -> None:
     args = {"n": next(world.model.numbers), "customer": dice.choice(dice.customers)}
     later = dice.choice((None, None, timedelta(), timedelta(minutes=2)))
     world.say(f"update {job} to {args} in {later}")
-    if changes(world, job, lambda: world.client.update(job.id, None if later is None else after(later), args=args)):
+    if job.waits and later is not None:
+        with suppress(Refused):
+            world.client.update(job.id, after(later), args=args)
+            expect(False, f"{job} waits for its members, but has got a new time")
+    elif changes(world, job, lambda: world.client.update(job.id, None if later is None else after(later), args=args)):
         job.args = args
         job.run().due = job.run().due if later is None else world.now + later
 
@@ -87,7 +92,10 @@ def trigger(world: World, dice: Dice) -> None:
 def redrive(world: World, dice: Dice) -> None:
     """Redrives a dead run. A job that was replaced stays ended. One that has only lost its key stays out."""
     holders, dead = world.model.holders, world.model.runs("dead")
-    run = dice.one(run for run in dead if run.job.replaced or holders.get(run.job.key, run.job) is run.job)
+    revive(world, dice.one(run for run in dead if run.job.replaced or holders.get(run.job.key, run.job) is run.job))
+
+
+def revive(world: World, run: Run) -> None:
     world.say(f"redrive {run}")
     world.client.redrive(run.job.id + (run.tick and f"@{run.tick}"))
     run.state = "cancelled" if run.job.replaced else "pending"

@@ -7,8 +7,8 @@ import pytest
 from tests.crossings.machine import cross
 from tests.crossings.model import Finding
 
-SQLITE = (6, 118, 319, 370, 884, 12260, 13864)
-POSTGRES = (5, 6, 118)
+SQLITE = (6, 118, 319, 884, 12260, 13864, 100015)
+POSTGRES = (118, 200000)
 
 
 @pytest.mark.parametrize("seed", SQLITE)

@@ -13,6 +13,7 @@ from rota.workers.attempt import Attempt
 from rota.workers.context import RunContext
 from rota.workers.simulated import SimulatedWorker, Trusted
 
+from tests.crossings.apps import START
 from tests.crossings.model import Model, expect
 
 if TYPE_CHECKING:
@@ -67,7 +68,11 @@ class Open:
 
 @dataclass(eq=False)
 class World:
-    """settled: the scheduler has published all that it can, and nothing has happened since."""
+    """All parts of a seed.
+
+    settled: the scheduler has published all that it can, and nothing has happened since.
+    housekept: the time of the latest housekeeping.
+    """
 
     place: Sqlite | Postgres
     client: Client
@@ -78,6 +83,7 @@ class World:
     messages: list[Message] = field(default_factory=list)
     attempts: list[Open] = field(default_factory=list)
     settled: bool = False
+    housekept: datetime = START
     log: list[str] = field(default_factory=list)
 
     def say(self, text: str) -> None:
@@ -107,6 +113,7 @@ class World:
         if self.scheduler is not None:
             if span >= timedelta(minutes=1):
                 self.scheduler.keep_house()
+                self.housekept = self.now
             self.scheduler.sweep()
 
     # Members.

@@ -1,0 +1,175 @@
+"""Jobs that wait for jobs: the steps that make and end members, and what `needs` promises."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from rota import JobRef, NotFound, Submission, after
+from rota.workers.context import RunContext
+from rota.workers.simulated import Trusted
+
+from tests.crossings.dice import step
+from tests.crossings.model import FAILED, HISTORY, expect
+from tests.crossings.steps_of_programs import delay, draft, note
+from tests.crossings.world import Promise
+
+if TYPE_CHECKING:
+    from rota.workers.attempt import Attempt
+
+    from tests.crossings.dice import Dice
+    from tests.crossings.model import Job, Run
+    from tests.crossings.world import World
+
+SINCE = 100_000
+EXPIRES = timedelta(minutes=5)
+
+
+@step(2, since=SINCE)
+def submit_with_needs(world: World, dice: Dice) -> None:
+    """Submits a job that needs new jobs, which may expire, and stored ones in any state, which may wait themselves."""
+    model, later = world.model, delay(dice)
+    job, call = draft(world, dice, regardless=dice.chance(0.3), waits=True)
+    job.key = dice.choice([None, *(key for key in "ab" if key not in model.holders)])
+    known = [each for each in model.jobs.values() if not each.recurring and (each.alive or dice.chance(0.3))]
+    stored = dice.sample(known, min(len(known), dice.randint(0, 2)))
+    new = [draft(world, dice, expires=dice.choice((None, None, EXPIRES))) for _ in range(dice.randint(not stored, 2))]
+    job.needs = [*stored, *(member for member, _ in new)]
+    needs = [Submission(c, after(timedelta(microseconds=n)), expires=m.expires) for n, (m, c) in enumerate(new, 1)]
+    members = ", ".join(f"{each} {each.args} expires={each.expires}" for each in job.needs)
+    world.say(f"submit {job} {job.args} in {later} with key {job.key}, regardless={job.regardless}, needs {members}")
+    try:
+        ids = [each.id for each in stored]
+        ref = world.client.submit(call, after(later), key=job.key, needs=[*ids, *needs], regardless=job.regardless)
+    except NotFound as error:
+        old = [each for each in stored if each.run().ended and each.submitted < world.now - HISTORY]
+        expect(any(each.id in str(error) for each in old), f"{job} is refused: {error}")
+        return
+    for (member, _), found in zip(new, list(world.client.members(ref))[len(stored) :], strict=True):
+        note(world, member, JobRef(found.job_id, duplicate=False), timedelta(microseconds=2))
+    note(world, job, ref, later)
+    world.tick()
+    if job.key:
+        model.holders[job.key] = job
+
+
+@step(3, since=SINCE)
+def add_member(world: World, dice: Dice) -> None:
+    """A member adds a member. That counts only if its attempt succeeds."""
+
+    def waiters(member: Job) -> list[Job]:
+        return [job for job in world.model.jobs.values() if member in job.needs]
+
+    def awaited(member: Job) -> bool:
+        return any(job.alive for job in waiters(member)) and all(job.waits for job in waiters(member))
+
+    attempt = dice.one(each for each in world.attempts if awaited(each.message.run.job))
+    run, (job, call) = attempt.message.run, draft(world, dice)
+    world.say(f"{run} adds the member {job} {job.args}")
+    RunContext(attempt.attempt, world.place.pools, Trusted()).add_members([call])
+    new = attempt.attempt.pending.jobs[-1]
+    world.end(attempt, None if dice.chance(0.7) else ValueError())
+    if run.state == "succeeded":
+        job.id, job.tenant = new.id, new.tenant
+        world.model.jobs[job.id] = job
+        job.run().due = world.now
+        for waiter in waiters(run.job):
+            waiter.needs.append(job)
+
+
+@step(0.3, since=SINCE)
+def cancel_with_members(world: World, dice: Dice) -> None:
+    """Leaves out jobs with a cancelled step below them, whose members the store may have forgotten."""
+
+    def family(job: Job) -> list[Job]:
+        return [job, *(each for member in job.needs if not member.run().ended for each in family(member))]
+
+    def clear(job: Job) -> bool:
+        steps = [member for each in family(job) for member in each.needs if member.needs]
+        return all(member.waits and member.alive for member in steps)
+
+    job = dice.one(job for job in world.model.jobs.values() if job.waits and job.alive and clear(job))
+    world.say(f"cancel {job} with its members")
+    world.client.cancel(job.id, members=True, running=True)
+    for each in family(job):
+        if each.alive:
+            each.cancel(running=True)
+
+
+@step(1, since=SINCE)
+def discard_dead(world: World, dice: Dice) -> None:
+    discard(world, dice.one(world.model.runs("dead")))
+
+
+def discard(world: World, run: Run) -> None:
+    world.say(f"discard {run}")
+    world.client.discard(run.job.id + (run.tick and f"@{run.tick}"))
+    run.state = "discarded"
+
+
+class JobsWaitForTheirMembers(Promise):
+    """A job stops waiting when its members allow it, and no sooner. A member without success cancels it, and the reason names one.
+
+    The model learns from the store when that has happened, and when a run has expired. Both may come with any duty of a scheduler.
+    """
+
+    def published(self, run: Run) -> None:
+        if run.job.waits:
+            self._release(run.job)
+
+    def began(self, run: Run, attempt: Attempt) -> None:
+        if job := run.job.needs and run.job:
+            found = {each.job_id: each.state for each in self.world.client.members(job.id)}
+            known = {each.id: each.run().state for each in job.needs}
+            same = found.keys() == known.keys() and "unknown" not in found.values()
+            expect(same and (job.regardless or found == known), f"{job} reads the members {found}, not {known}")
+
+    def stepped(self) -> None:
+        jobs = [job for job in self.model.jobs.values() if not job.recurring and job.run().state == "pending"]
+        for job in jobs:
+            if job.may_expire(self.world.now) and self._end_of(job)[0] == "expired":
+                self.world.say(f"  {job} has expired")
+                job.run().state = "expired"
+        for job in jobs:
+            if job.waits:
+                self._check(job)
+
+    def _end_of(self, job: Job) -> tuple[str | None, str]:
+        rows = self.world.client.get(job.id).history
+        return (rows[0]["outcome"], rows[0]["reason"]) if rows else (None, "")
+
+    def _release(self, job: Job) -> None:
+        expect(not job.awaited, f"{job} has stopped waiting for {[f'{m}: {m.run().state}' for m in job.awaited]}")
+        job.waits = False
+
+    def _check(self, job: Job) -> None:
+        failed = [] if job.regardless else [each for each in job.needs if each.run().state in FAILED]
+        if job.awaited and not failed:
+            self._check_explanation(job)
+            return
+        view = self.world.client.get(job.id)
+        if view.history:
+            outcome, reason = self._end_of(job)
+            self.world.say(f"  {job} is {outcome}: {reason}")
+            named = [each for each in failed if reason.startswith(f"it needs job {each.id}")]
+            right = named and (named[0].run().state in reason or (named[0].waits and "cannot run" in reason))
+            expect(outcome == "cancelled" and right, f"{job} has ended, and these have failed: {[*map(str, failed)]}")
+            job.cancel(running=False)
+        elif not view.needs:
+            self._release(job)
+        else:
+            expect(not self.world.settled, f"{job} still waits for its members")
+
+    def _check_explanation(self, job: Job) -> None:
+        """Once for each state of the members, `explain` has to count those that are left, and to name a dead one."""
+        states = ["alive" if each.alive else each.run().state for each in job.needs]
+        if states == job.explained or not self.world.settled:
+            return
+        job.explained = states
+        dead = [each for each in job.awaited if each.run().state == "dead"]
+        reasons = {each.code: each for each in self.world.client.explain(job.id)}
+        reason = reasons.get("dead_member" if dead else "needs")
+        said = f"the members of {job} are {states}, but explain says {reasons}"
+        expect(reason and re.search(rf"waits for {len(job.awaited)} of {len(states)} job", reason.text), said)
+        expect(len(dead) != 1 or reason.remedy == f"rota redrive {dead[0].id}", said)
