@@ -191,6 +191,30 @@ def test_regardless_runs_the_job_after_any_outcome_but_waits_for_a_redriven_memb
         _ = c.result
 
 
+def test_a_redriven_member_is_shown_and_cancelled_although_its_death_was_noted(batches: Batches) -> None:
+    last = batches.submit("a", "b", "c", regardless=True)
+    batches.start()
+    batches.end("a b", "dead", reason="it failed")
+    assert batches.start() == []
+    batches.client.redrive(batches.id_of("a"))
+    batches.client.redrive(batches.id_of("b"))
+    assert batches.start() == ["a", "b"]
+    batches.end("b", result="7")
+    a, b, _ = batches.client.members(last)
+    assert (a.state, a.reason, b.result) == ("running", None, 7)
+    assert batches.client.explain(last)[0].text == "It waits for 2 of 3 jobs."
+    assert batches.id_of("a") in batches.client.cancel(last, members=True, running=True).targets
+
+
+def test_the_last_step_reads_a_death_even_if_a_redrive_follows_its_start(batches: Batches) -> None:
+    last = batches.submit("a", regardless=True)
+    batches.start()
+    batches.end("a", "dead", reason="it failed")
+    assert batches.start() == ["last"]
+    batches.client.redrive(batches.id_of("a"))
+    assert [(each.state, each.reason) for each in batches.client.members(last)] == [("dead", "it failed")]
+
+
 def test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies(batches: Batches) -> None:
     last = batches.submit("a", "b")
     batches.start()

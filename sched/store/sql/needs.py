@@ -37,7 +37,10 @@ def _of_run(column: Any) -> Any:
 _SCHEDULED = sa.select(sa.case((_j.paused, "paused"), else_="scheduled")).where(_j.id == _e.member).scalar_subquery()
 _STATE = sa.func.coalesce(_SCHEDULED, _of_run(_r.state), UNKNOWN)
 """The state or outcome of an edge's member. It is one statement, because a job moves between the tables."""
-_SHOWN = sa.func.coalesce(_e.outcome, _STATE)
+_WAITER_RUNS = sa.exists().where(_r.job_id == _e.waiter, _r.state.in_([str(state) for state in STATES]))
+_UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_WAITER_RUNS))
+"""A redrive outdates the note of a death, but a waiter that runs reads what has let it start."""
+_SHOWN = sa.case((_UNDECIDED, _STATE), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
 _FIRST_OPEN = _OPEN.where(_e.waiter == sa.bindparam("waiter")).order_by(*_KEY)
 _HAS_OPEN = sa.select(_e.waiter).where(_IS_OPEN, _e.waiter == sa.bindparam("waiter")).limit(1)
@@ -194,7 +197,7 @@ class Edges(Base):
 
     @staticmethod
     def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
-        reason, result = (sa.case((_IS_OPEN, _of_run(_r[name])), else_=_e[name]) for name in ("reason", "result"))
+        reason, result = (sa.case((_UNDECIDED, _of_run(_r[name])), else_=_e[name]) for name in ("reason", "result"))
         page = sa.select(_e.place, _e.member, _SHOWN, reason, result if results else sa.null())
         return (yield Query(page.where(_after(after)).order_by(*_KEY).limit(most)))
 

@@ -39,6 +39,9 @@ _STATE = f"coalesce((select r.state from rota.run r where r.job_id = e.member li
 """The state of the member of edge `e`. Null if it has ended. It is one statement, because a job moves between the tables."""
 _PAST = "from rota.history h where h.job_id = e.member order by h.ended_at desc limit 1"
 _DEATH = "(select d.reason from rota.dead d where d.job_id = e.member limit 1)"
+_STANDS = "(e.outcome <> 'dead' or (select true from rota.run w where w.job_id = e.waiter limit 1))"
+_NOTED = f"case when {_STANDS} then e.outcome end"
+"""The outcome on edge `e`. A redrive outdates the note of a death, but a waiter that runs reads what has let it start."""
 
 ADD = """
 insert into rota.need (waiter, place, member, regardless, checked_at)
@@ -130,18 +133,18 @@ select clock_timestamp(), id, scheduled_for, 'cancelled', why, {JOB_TO_HISTORY},
 """
 
 MEMBERS = f"""
-select e.place, e.member::text, coalesce(e.state, h.outcome, '{UNKNOWN}'),
-  coalesce(e.reason, h.reason, case when e.state = 'dead' then {_DEATH} end),
+select e.place, e.member::text, coalesce(e.state, h.outcome, e.outcome, '{UNKNOWN}'),
+  coalesce(case when e.stands then e.reason end, h.reason, case when e.state = 'dead' then {_DEATH} end),
   case when %(results)s then coalesce(e.result, h.result)::text end
 from (
-  select e.*, coalesce(e.outcome, {_STATE}) as state from rota.need e
+  select e.*, {_STANDS} as stands, coalesce({_NOTED}, {_STATE}) as state from rota.need e
   where e.waiter = %(waiter)s and {_AFTER} order by e.place, e.member limit %(most)s) e
 left join lateral (select * from (select outcome, reason, result {_PAST}) h where e.state is null) h on true
 order by e.place, e.member
 """
 STATES = f"""
 select state, count(*)::int, (array_agg(member::text order by place, member) filter (where state <> 'succeeded'))[:%(named)s] from (
-  select e.place, e.member, coalesce(e.outcome, {_STATE}, (select outcome {_PAST}), '{UNKNOWN}') as state
+  select e.place, e.member, coalesce({_NOTED}, {_STATE}, (select outcome {_PAST}), e.outcome, '{UNKNOWN}') as state
   from rota.need e where e.waiter = %(waiter)s offset 0) e
 group by state
 """
