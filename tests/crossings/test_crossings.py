@@ -7,7 +7,7 @@ import pytest
 from tests.crossings.machine import cross
 from tests.crossings.model import Finding
 
-SQLITE = (6, 118, 319, 884, 12260, 13864, 100015)
+SQLITE = (6, 118, 319, 884, 12260, 13864, 100010)
 POSTGRES = (118, 200000)
 
 
