@@ -7,6 +7,7 @@ the job's partition. A run is named after its job and its tick: `JOB@SCHEDULED_F
 from __future__ import annotations
 
 import hashlib
+import itertools
 import os
 import re
 import time
@@ -21,6 +22,7 @@ PARTITIONS = 64
 """The number of partitions that jobs are split into. It cannot change during the life of a store."""
 
 NAME = re.compile(r"[A-Za-z0-9_-]{1,100}")
+_COUNTER = itertools.count(int.from_bytes(os.urandom(2)))
 _DATE = re.compile(r"\d{4}-\d\d-\d\d")
 _OWN_ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f]{3}(-[0-9a-f]{4}-[0-9a-f]{12})?")
 """A job's id as Rota prints it, in full or short."""
@@ -37,13 +39,13 @@ class RunKey(NamedTuple):
 
 
 def new_job_id() -> str:
-    """Returns a new UUIDv7 (RFC 9562): 48 bits of this host's clock in milliseconds and 74 random bits.
+    """Returns a new UUIDv7 (RFC 9562): 48 bits of this host's clock in milliseconds, a counter of 12 bits, and 62 random bits.
 
-    No code relies on the time in an id.
+    No code relies on the time in an id. The counter keeps the short ids of one batch apart.
     """
-    ms, random = f"{time.time_ns() // 1_000_000 & (1 << 48) - 1:012x}", os.urandom(10)
-    digits = random.hex()
-    return f"{ms[:8]}-{ms[8:]}-7{digits[2:5]}-{'89ab'[random[0] & 3]}{digits[5:8]}-{digits[8:]}"
+    ms, random = f"{time.time_ns() // 1_000_000 & (1 << 48) - 1:012x}", os.urandom(9)
+    digits, count = random.hex(), next(_COUNTER) + os.getpid() * 1597  # forked processes share the counter's start
+    return f"{ms[:8]}-{ms[8:]}-7{count & 0xFFF:03x}-{'89ab'[random[0] & 3]}{digits[3:6]}-{digits[6:]}"
 
 
 def partition_of(job_id: str) -> int:

@@ -18,6 +18,7 @@ from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import loads
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.results import NEVER_CAME, result_of
+from rota.sched.model.states import STATES
 
 NEVER = datetime(9999, 12, 30, tzinfo=UTC)
 """The due time of a waiter."""
@@ -29,7 +30,7 @@ ADDED = 2**31 - 1
 """The place of every member that another member has added. It needs no lock to find."""
 UNKNOWN = "unknown"
 """The outcome of a member of which the store has no trace."""
-OPEN = ("scheduled", "paused", "held", "waiting", "running", "retrying")
+OPEN = ("scheduled", "paused", *STATES)
 """The states of a member that has neither ended nor died."""
 MEMBER_STATES = (*OPEN, "succeeded", "dead", "cancelled", "expired", "discarded", UNKNOWN)
 _NEEDS, _THROUGH = "it needs job ", ", which cannot run, because "

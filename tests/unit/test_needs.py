@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 from rota import App, Client, Context, Refused, Retry, RunFailed, Submission, UsageError, after, every
+from rota.sched.base.ids import short
 from rota.sched.model.attempts import End
 from rota.sched.model.request import new_job, new_jobs
 from rota.sched.scheduler.waiters import Waiters
@@ -175,3 +176,8 @@ async def test_a_scheduler_looks_only_at_the_batches_that_it_dispatches_and_need
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     assert (released, link.names.count("sweep"), link.names[-1]) == ([last.id], 1, "settle")
+
+
+def test_the_short_ids_of_a_batch_differ_so_that_a_remedy_names_one_job():
+    family = new_job(total.call(), Once(), needs=[part.call()] * 4000).family
+    assert len({short(job.id) for job in family}) == 4001

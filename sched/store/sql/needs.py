@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge, is_waiting
 from rota.sched.model.run import seconds_between, shifted
-from rota.sched.model.states import STATES
+from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.migrate import missing_migrations
@@ -129,7 +129,7 @@ class Edges(Base):
         now, edges = (yield from self.now()) if any(row[-1] for row in rows) else "", []
         for *edge, state, retry_at in rows:
             seconds = max(seconds_between(now, retry_at), 0) if retry_at else 0
-            published = state in STATES and state != "held"
+            published = state in STATES and is_admitted(state)
             edges.append(
                 OpenEdge._make((*edge, state if state in _NOT_ENDED else None, seconds if published else None))
             )

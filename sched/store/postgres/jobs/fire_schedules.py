@@ -18,6 +18,7 @@ from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
+from rota.sched.model.states import is_admitted
 from rota.sched.store.common.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
@@ -34,6 +35,7 @@ from rota.sched.store.postgres.fragments import (
     gates,
     only_alone,
     quoted,
+    state_that,
     tick,
 )
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
@@ -71,7 +73,7 @@ limit %(limit)s for update skip locked
 
 ALIVE_JOBS = f"""
 select job_id::text, count(*) filter (where not {BACKFILLED})::int, bool_or({BACKFILLED}),
-  min(claimed_at) filter (where not {BACKFILLED} and state <> 'held')
+  min(claimed_at) filter (where not {BACKFILLED} and {state_that(is_admitted)})
 from rota.run where job_id = any(%(ids)s::uuid[]) group by 1
 """
 OWN_RUNS = (

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge
+from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.fragments import (
     JOB_TO_HISTORY,
     NEEDS_NOTE,
@@ -15,6 +16,7 @@ from rota.sched.store.postgres.fragments import (
     array,
     late,
     quoted,
+    state_that,
     text_array,
 )
 from rota.sched.store.transaction import Query, Steps
@@ -69,7 +71,7 @@ def _of_each(where: str, rest: str) -> str:
 def _open(edges: str) -> str:
     return f"""
 select e.waiter::text, e.place, e.member::text, e.regardless, coalesce(r.state, {_NO_RUN}),
-  case when r.state <> 'held' then greatest(extract(epoch from r.retry_at - clock_timestamp())::float8, 0) end
+  case when r.{state_that(is_admitted)} then greatest(extract(epoch from r.retry_at - clock_timestamp())::float8, 0) end
 from {edges} {_RUN}
 """
 
