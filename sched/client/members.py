@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import check_target
 from rota.sched.client.lists import Listing, check_state
+from rota.sched.client.targets import named
 from rota.sched.model.job import JobRef
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common import waiters
@@ -35,7 +36,7 @@ class Members(Listing[BatchMember]):
 
     def __init__(self, target: str | JobRef, state: str | None) -> None:
         super().__init__("job", Filter())
-        self._job, self._state = target.id if isinstance(target, JobRef) else target, state
+        self._job, self._state = named(target), state
         self._after: waiters.Place | None = None
         check_target(self._job)
         check_state(state, MEMBER_STATES)

@@ -8,7 +8,7 @@ from rota.sched.client import lists, plans
 from rota.sched.client.base import Base, listing, request
 from rota.sched.client.members import Members
 from rota.sched.client.show import showing
-from rota.sched.client.targets import naming
+from rota.sched.client.targets import named, naming
 from rota.sched.client.wait import waiting
 
 if TYPE_CHECKING:
@@ -34,16 +34,16 @@ class ReadMethods(Base):
     """The requests that change nothing."""
 
     @request
-    def get(self, target: str) -> Plan[JobView]:
+    def get(self, target: str | JobRef) -> Plan[JobView]:
         """Returns a job with its live, dead and ended runs.
 
         Args:
-            target: the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` returns only that run.
+            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` returns only that run.
 
         Raises:
             NotFound: the job does not exist.
         """
-        job, tick = yield from naming(self.store, target)
+        job, tick = yield from naming(self.store, named(target))
         return (yield from showing(self.store, job, tick))
 
     @listing
@@ -197,7 +197,7 @@ class ReadMethods(Base):
         return (yield from waiting(self.store, target, timeout, handler))
 
     @request
-    def explain(self, target: str) -> Plan[list[Reason]]:
+    def explain(self, target: str | JobRef) -> Plan[list[Reason]]:
         """Explains why a job has not run, or what happened to it.
 
             for reason in client.explain("nightly-refresh"):
@@ -206,9 +206,9 @@ class ReadMethods(Base):
         The reason that matters most comes first. Each has a `code` for scripts, a `text`, and the command that helps as `remedy`.
 
         Args:
-            target: the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` explains only that run.
+            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key. `JOB@TIME` explains only that run.
 
         Raises:
             NotFound: the job does not exist. A full id always gets an explanation.
         """
-        return (yield from plans.explaining(self.store, target))
+        return (yield from plans.explaining(self.store, named(target)))

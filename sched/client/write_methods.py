@@ -10,6 +10,7 @@ from rota.sched.client.backfill import backfilling
 from rota.sched.client.base import Base, request
 from rota.sched.client.cancel import cancelling
 from rota.sched.client.redrive import discarding, how_to_redrive, redriving, selecting, why_discarded
+from rota.sched.client.targets import named
 from rota.sched.handlers.unannotated_args import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.backfill import Backfill
@@ -144,7 +145,7 @@ class WriteMethods(Base):
         """
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
-        target = target.id if isinstance(target, JobRef) else target
+        target = None if target is None else named(target)
         borrowed = connection is not None
         plan = cancelling(self.store, target, change, which, state=state, limit=limit, borrowed=borrowed, **how)
         return (yield from plans.on_connection(connection, plan) if borrowed else plan)
@@ -153,7 +154,7 @@ class WriteMethods(Base):
     def update(  # noqa: PLR0913 - the fields of the request
         self,
         /,
-        target: str,
+        target: str | JobRef,
         when: When | None = None,
         *,
         args: Mapping[str, Any] | None = None,
@@ -172,7 +173,7 @@ class WriteMethods(Base):
         its first tick after now. You can safely send the same update again.
 
         Args:
-            target: the job's id, a unique prefix of the id, its name or its key.
+            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
             when: a new schedule, which replaces the old one with all its policies. For a job that runs once, a new time.
             args: new arguments, by name. Dates, UUIDs and other types are converted, as by `handler.call`.
             version: the version that you based your change on, from `get`. If someone has changed the job since, the update
@@ -192,38 +193,38 @@ class WriteMethods(Base):
         args = by_name(args)
         change = Update(self._by(by), reason, when=when, args=args, parts=parts, version=version, run_now=run_now)
         if connection is not None:
-            edited: Edited = yield connection, self.store.borrowed_change(target, change)
+            edited: Edited = yield connection, self.store.borrowed_change(named(target), change)
             return edited
-        return (yield from plans.surely(lambda _: self.store.change(target, change)))
+        return (yield from plans.surely(lambda _: self.store.change(named(target), change)))
 
     @request
-    def pause(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+    def pause(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
         """Pauses a job, with its runs that a limit holds. Runs that the broker already has continue.
 
         Args:
-            target: the job's id, a unique prefix of the id, its name or its key.
+            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
 
         Raises:
             NotFound: the job does not exist or has already ended.
         """
-        return (yield from plans.single(self.store.change(target, Pause(self._by(by), reason))))
+        return (yield from plans.single(self.store.change(named(target), Pause(self._by(by), reason))))
 
     @request
-    def resume(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+    def resume(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
         """Resumes a paused job. The misfire policy of a schedule decides which of the missed ticks run.
 
         A job that runs once starts now if it is late. Takes the same arguments as `pause`, and raises the same errors.
         """
-        return (yield from plans.single(self.store.change(target, Resume(self._by(by), reason))))
+        return (yield from plans.single(self.store.change(named(target), Resume(self._by(by), reason))))
 
     @request
-    def trigger(self, target: str, *, by: str | None = None, reason: str | None = None) -> Plan[Triggered]:
+    def trigger(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[Triggered]:
         """Starts an extra run of a schedule now, even if the schedule is paused. The schedule itself does not change.
 
         Args:
-            target: the job's id, a unique prefix of the id, its name or its key.
+            target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
 
@@ -232,7 +233,7 @@ class WriteMethods(Base):
             Refused: the job runs only once, or another run is alive and the overlap policy is not "allow".
         """
         change = Trigger(self._by(by), reason)
-        return (yield from plans.surely(lambda _: self.store.change(target, change)))
+        return (yield from plans.surely(lambda _: self.store.change(named(target), change)))
 
     @request
     def backfill(  # noqa: PLR0913 - keywords

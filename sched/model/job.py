@@ -235,6 +235,7 @@ def repetition(
         return Conflict(f"{what} is taken: use another name")
     if request not in {None, job.request} and known != job.id:  # with the same id, the job may have been updated since
         remedy = "use another key, or send the same handler, args, queue, tenant and time"
+        remedy += ", with the same needs and regardless" if job.needs else ""
         if job.name is not None:
             remedy = (
                 f"change that job with `rota update {argument(job.name or '')}`, cancel it first, or use another name"

@@ -66,11 +66,14 @@ class Beside(NamedTuple):
 
     since: datetime | None
 
-    def blocks(self, schedule: Schedule, tick: datetime, live: int, now: datetime) -> bool:
-        """Whether `overlap="skip"` skips a tick. A run that is only alive because it had to wait for its turn is no reason."""
+    def blocks(self, schedule: Schedule, tick: datetime, live: int, now: datetime, missed: int | None) -> bool:
+        """Whether `overlap="skip"` skips a tick. A run that is only alive because it had to wait for its turn is no reason.
+
+        After a slow run has caused a skip, ticks are skipped until those that wait have run. Otherwise the backfill would get no turn.
+        """
         following = next_tick(schedule, tick, tick)
         slow = self.since and following and now - self.since >= (following - tick) * _MOST_OF
-        return bool(slow) or live >= MOST_WAITING
+        return bool(slow or (self.since and missed != 0)) or live >= MOST_WAITING
 
 
 class Fire(NamedTuple):
@@ -143,7 +146,7 @@ class TickPlan:
             later = due_time(schedule, due.job_id, cursor, cursor)
             self.take(due.job_id, Advance((), (), cursor, later, due.missed), schedule)
             return
-        if beside and schedule.overlap == "skip" and not beside.blocks(schedule, cursor, live, self.now):
+        if beside and schedule.overlap == "skip" and not beside.blocks(schedule, cursor, live, self.now, due.missed):
             live = 0
         step = advance(schedule, due.job_id, cursor, self.now, live=live, left=due.left, missed=due.missed)
         if live and step.runs and schedule.overlap in {"wait", "cancel_other"}:

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 from rota import App, Context, NotFound, Refused, Unreachable, UsageError, after, cron, every
 from rota.sched.client import backfill as plan
+from rota.sched.model.planning import Beside
 from rota.sched.store.base import BaseStore
 from rota.sched.store.common import backfill as steps
 from rota.sched.store.conformance.testbed import House
@@ -180,3 +181,23 @@ def test_only_a_schedule_that_has_not_ended_can_be_backfilled(box):
 def test_a_store_without_the_statements_refuses():
     with pytest.raises(UsageError, match="this store cannot backfill"):
         next(plan.backfilling(BaseStore(), steps.Backfill("nightly", "2030-03-28", "2030-03-29", "me"), None, None))
+
+
+@pytest.mark.parametrize("length", [0.7, 1.1, 1.4, 2.5])
+def test_a_backfill_under_skip_gets_turns_and_only_slow_runs_cause_skips(length):
+    """Plays a schedule of one second whose runs take `length` seconds, with a tenth of a second between two runs."""
+    schedule, start = every("1s", overlap="skip"), datetime(2026, 1, 1, tzinfo=UTC)
+    waiting, missed, skips, turns, since, free_at = 0, 0, 0, 0, None, 0
+    for tenth in range(1000):
+        now = start + timedelta(seconds=tenth / 10)
+        if tenth == free_at - 1:
+            since = None
+        if tenth >= free_at:
+            since, free_at = now if waiting else None, tenth + round(length * 10) + 1
+            turns, waiting = turns + (not waiting), max(0, waiting - 1)
+        if tenth % 10 == 0:
+            blocked = Beside(since).blocks(schedule, now, waiting + bool(since), now, missed)
+            waiting, missed, skips = waiting + (not blocked), (missed + 1) * blocked, skips + blocked
+        assert waiting < 10
+    assert turns >= 5
+    assert bool(skips) == (length > 1)

@@ -292,11 +292,17 @@ class _Change:
         done = self._done(change, "triggered")
         if done is not None:
             return Triggered(RunKey(self.id, done["run"]), self.place.paused)
+        self._refuse_if_waiting()
         self._check_overlap(self.old.when)
         run = yield from self._run_now()
         yield from self._record(change, "triggered", version=self.row.version, run=run)
         yield from self.store.wake(self.id, at_once=True)
         return Triggered(RunKey(self.id, run), self.place.paused)
+
+    def _refuse_if_waiting(self) -> None:
+        if self.old.policy.needs:
+            remedy = f"`rota explain {short(self.id)}` says for which. Pause it, or cancel it and submit it again"
+            raise Refused(f"job {self.id} waits for other jobs, so its time cannot change: {remedy}")
 
     def _run_now(self) -> Steps[str]:
         yield from self.store.add_run(self.id, self.row.now)
@@ -322,9 +328,8 @@ class _Change:
             return self._unchanged(done["version"], run=done.get("run"))
         old, version = self.old, self.row.version
         new = edits.revised(self.id, old, change, self.row.now)
-        if old.policy.needs and (new.when != old.when or change.run_now):
-            remedy = f"`rota explain {short(self.id)}` says for which. Pause it, or cancel it and submit it again"
-            raise Refused(f"job {self.id} waits for other jobs, so its time cannot change: {remedy}")
+        if new.when != old.when or change.run_now:
+            self._refuse_if_waiting()
         yield from self._check_update(new, change)
         if new == old and not change.run_now:
             return self._unchanged(version, changed=False)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.model.access import Sender
+from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
 from rota.sched.store.common.find_job import Finding, find_job
@@ -23,6 +24,7 @@ from rota.sched.store.transaction import Transaction
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
+    from rota.sched.model.edits import Cancelled
     from rota.sched.store.protocol import Requests
     from rota.sched.store.transaction import Steps
 
@@ -49,6 +51,12 @@ class Submitting(Finding, Protocol):
 
     def edges_to(self, members: Sequence[str]) -> Steps[list[Edge]]:
         """The edges of these members, open or not."""
+
+    def cancelled_among(self, ids: Sequence[str]) -> Steps[set[str]]:
+        """Those of these jobs that were cancelled."""
+
+    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        """As in `Changing`."""
 
     def lock_edges(self) -> Steps[None]:
         """Waits for other transactions that call this."""
@@ -156,6 +164,7 @@ class _Submit:
             own.get(edge.member, []).append(edge)
         if lonely := next((adder for adder in adders if not own[adder]), None):
             raise Refused(f"no job needs job {lonely}, so it cannot add members: use ctx.follow for a job of its own")
+        yield from self._stop_orphans(jobs, own)
         edges = {
             (edge.waiter, job_id): edge._replace(place=ADDED, member=job_id)
             for job, job_id in zip(jobs, ids, strict=True)
@@ -164,6 +173,17 @@ class _Submit:
         for edge in there:
             edges.pop((edge.waiter, edge.member), None)
         return list(edges.values())
+
+    def _stop_orphans(self, jobs: Sequence[NewJob], own: Mapping[str, list[Edge]]) -> Steps[None]:
+        """Cancels the new members of batches that are cancelled. Otherwise no cancel could stop a batch that grows."""
+        over = yield from self.store.cancelled_among(sorted({edge.waiter for each in own.values() for edge in each}))
+        for job in jobs if over else ():
+            edges = own[str(job.joins)]
+            if all(edge.waiter in over for edge in edges):
+                why = Cancel("Rota", f"it was added to job {edges[0].waiter}, which was cancelled")
+                for each in job.family:
+                    if self.refs.get(each.id) == JobRef(each.id, duplicate=False):
+                        yield from self.store.cancel(each.id, None, why)
 
     def _check_known(self, known: Collection[str], edges: list[Edge], joined: set[str]) -> Steps[None]:
         """Checks the members that were stored before. Only they can be schedules, be missing, or close a cycle."""

@@ -329,6 +329,8 @@ def test_no_change_makes_a_waiting_job_due_and_its_own_time_counts(batches: Batc
     last = batches.client.submit(_call("last"), after(600), needs=[_call("a")], expires=30).id
     with pytest.raises(Refused, match="waits for other jobs"):
         batches.client.update(last, after(0))
+    with pytest.raises(Refused, match="waits for other jobs"):
+        batches.client.trigger(last)
     batches.client.update(last, queue="other", timeout=5)
     batches.client.pause(last)
     batches.client.resume(last)
@@ -376,3 +378,29 @@ def test_members_come_in_pages_and_in_their_order(batches: Batches, monkeypatch:
         batches.end(name, result=f'"{name}"')
     assert "".join(member.result for member in batches.client.members(last)) == "edcba"
     assert batches.client.get(last).needs["states"] == {"succeeded": 5}  # type: ignore[index]
+
+
+def test_a_cancelled_batch_stops_growing_unless_another_job_needs_the_member(batches: Batches) -> None:
+    first = batches.submit("a")
+    batches.start()
+    second = batches.submit(batches.id_of("a"))
+    batches.client.cancel(first)
+    batches.add("a", "b")
+    batches.client.cancel(second)
+    batches.add("a", "c", needs=[_call("d")])
+    assert batches.start() == ["b"]
+    assert sorted(batches.states(first)) == ["cancelled", "running", "running"]
+
+
+def test_the_last_step_reads_the_success_of_a_member_that_was_redriven_after_its_release(batches: Batches) -> None:
+    last = batches.client.submit(_call("last"), after(600), needs=[_call("a")], regardless=True)
+    batches.start()
+    batches.end("a", "dead", reason="it failed")
+    batches.sweep()
+    batches.client.redrive(batches.id_of("a"))
+    batches.start()
+    batches.end("a", result="7")
+    batches.house.bed.pass_time(610)
+    assert batches.start() == ["last"]
+    assert [member.result for member in batches.client.members(last)] == [7]
+    assert batches.client.get(last).state == "running"

@@ -37,9 +37,9 @@ def _of_run(column: Any) -> Any:
 _SCHEDULED = sa.select(sa.case((_j.paused, "paused"), else_="scheduled")).where(_j.id == _e.member).scalar_subquery()
 _STATE = sa.func.coalesce(_SCHEDULED, _of_run(_r.state), UNKNOWN)
 """The state or outcome of an edge's member. It is one statement, because a job moves between the tables."""
-_WAITER_RUNS = sa.exists().where(_r.job_id == _e.waiter, _r.state.in_([str(state) for state in STATES]))
-_UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_WAITER_RUNS))
-"""A redrive outdates the note of a death, but a waiter that runs reads what has let it start."""
+_BOTH_RUN = sa.and_(*(sa.exists().where(_r.job_id == each, _r.ended_at.is_(None)) for each in (_e.waiter, _e.member)))
+_UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_BOTH_RUN))
+"""A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again."""
 _SHOWN = sa.case((_UNDECIDED, _STATE), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
 _FIRST_OPEN = _OPEN.where(_e.waiter == sa.bindparam("waiter")).order_by(*_KEY)
@@ -97,6 +97,11 @@ class Edges(Base):
     def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
         rows = yield from _by_ids(lambda ids: sa.select(*_KEY, _e.regardless).where(_e.member.in_(ids)), members)
         return [Edge(*row) for row in rows]
+
+    @staticmethod
+    def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
+        rows = yield from _by_ids(lambda some: sa.select(_r.job_id, _r.state).where(_r.job_id.in_(some)), ids)
+        return {job_id for job_id, state in rows if state == "cancelled"}
 
     def lock_edges(self) -> Steps[None]:
         yield from self.numbers(1)

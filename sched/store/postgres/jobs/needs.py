@@ -41,9 +41,10 @@ _STATE = f"coalesce((select r.state from rota.run r where r.job_id = e.member li
 """The state of the member of edge `e`. Null if it has ended. It is one statement, because a job moves between the tables."""
 _PAST = "from rota.history h where h.job_id = e.member order by h.ended_at desc limit 1"
 _DEATH = "(select d.reason from rota.dead d where d.job_id = e.member limit 1)"
-_STANDS = "(e.outcome <> 'dead' or (select true from rota.run w where w.job_id = e.waiter limit 1))"
+_STANDS = """(e.outcome <> 'dead' or (select true from rota.run w where w.job_id = e.waiter limit 1)
+    and (select true from rota.run r where r.job_id = e.member limit 1))"""
 _NOTED = f"case when {_STANDS} then e.outcome end"
-"""The outcome on edge `e`. A redrive outdates the note of a death, but a waiter that runs reads what has let it start."""
+"""The outcome on edge `e`. A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again."""
 
 ADD = """
 insert into rota.need (waiter, place, member, regardless, checked_at)
@@ -81,6 +82,10 @@ EDGES_TO = (
     f"select e.waiter::text, e.place, e.member::text, e.regardless from {_of_each('e.member = x.id', 'offset 0')}"
 )
 WAITING_FOR = f"select distinct e.waiter::text from {_of_each('e.member = x.id', 'offset 0')} where e.outcome is null"
+CANCELLED = f"""
+select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.id) is null
+  and (select h.outcome from rota.history h where h.job_id = x.id limit 1) = 'cancelled'
+"""
 _ITS_OPEN = "e.waiter = x.id and e.outcome is null"
 STILL_OPEN = f"select e.waiter::text from {_of_each(_ITS_OPEN, 'limit 1')}"
 FIRST_OPEN = _open(_of_each(_ITS_OPEN, "order by e.place, e.member limit %(each)s"))
@@ -200,6 +205,10 @@ class Edges:
     @staticmethod
     def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
         return [Edge(*row) for row in (yield from _by_ids(EDGES_TO, members))]
+
+    @staticmethod
+    def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
+        return _ids(CANCELLED, ids)
 
     @staticmethod
     def lock_edges() -> Steps[None]:
