@@ -10,7 +10,6 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import check_target
 from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.targets import named
-from rota.sched.model.job import JobRef
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common import waiters
 from rota.sched.store.common.find_job import find_job
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.model.access import Sender
     from rota.sched.model.edits import Cancelled
+    from rota.sched.model.job import JobRef
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
 

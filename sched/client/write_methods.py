@@ -15,7 +15,6 @@ from rota.sched.handlers.unannotated_args import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
-from rota.sched.model.job import JobRef
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -32,7 +31,7 @@ if TYPE_CHECKING:
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
     from rota.sched.model.filters import RunKeywords
-    from rota.sched.model.job import Call
+    from rota.sched.model.job import Call, JobRef
     from rota.sched.model.request import Options, Parts, Submittable
     from rota.sched.model.states import State
     from rota.sched.store.views import JobState

@@ -16,6 +16,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from rota.sched.member.lifecycle import set_within, until_first
+from rota.sched.model.needs import ADDED
 from rota.sched.store.common import waiters as edges
 
 if TYPE_CHECKING:
@@ -37,6 +38,8 @@ AT_ONCE = 100
 BUSY = 5
 """With this many waiters or dispatches at a time, the scheduler rests for four times as long as a look took."""
 LONGEST_REST = 0.05
+LARGE, FULL = 100, 0.9
+"""If this many members of a waiter have ended in one look, it is large. If this share has, the next look follows at once."""
 LATEST = 100
 """Each step of a long sweep also reads this many edges of the latest waiters, because their notification may not arrive."""
 
@@ -65,6 +68,8 @@ class Waiters:
         self._at: dict[str, float] = {}
         self._heap: list[tuple[float, str]] = []
         """The time of the next look at each. An entry of the heap that differs from `_at` is outdated."""
+        self._large: set[str] = set()
+        """The watched waiters whose members end by the hundred."""
         self._wake = asyncio.Event()
         self._running = False
 
@@ -130,14 +135,33 @@ class Waiters:
                 del self._at[waiter]
                 due.append(waiter)
         try:
-            if due:
-                each = edges.PAGE // len(due)
-                await self._act(await self._link.run(edges.look(self._store, due, each)), each)
+            for waiter in self._large.intersection(due):
+                await self._advance(waiter)
+            if small := [waiter for waiter in due if waiter not in self._at]:
+                each = edges.PAGE // len(small)
+                await self._act(await self._link.run(edges.look(self._store, small, each)), each)
         finally:
             for waiter in due:
                 if waiter not in self._at:
                     self._since.pop(waiter, None)
+                    self._large.discard(waiter)
         return len(left) + len(due)
+
+    async def _advance(self, waiter: str) -> None:
+        """Settles a page of a large batch. Plans its next look, unless few of its members have ended."""
+        self._large.remove(waiter)
+        done = self._tell(await self._link.run(edges.advance(self._store, waiter)))
+        if done.noted >= LARGE and not done.released:
+            self._large.add(waiter)
+            self._plan(waiter, time.monotonic(), None if done.noted > FULL * edges.PAGE else 0.0, edges.PAGE)
+
+    def _tell(self, done: Settled) -> Settled:
+        if done.released or done.cancelled:
+            self._settled(done)
+        if done.cancelled:
+            self._left += done.cancelled
+            self._wake.set()
+        return done
 
     async def _act(self, found: Sequence[OpenEdge], each: int) -> bool:
         """Settles the members that have ended, and watches the waiters of those that can end. Returns whether any had ended.
@@ -145,12 +169,7 @@ class Waiters:
         each: the most edges that were read of one waiter.
         """
         ended = [edge for edge in found if edge.ended]
-        done = await self._link.run(edges.settle(self._store, ended)) if ended else edges.Settled()
-        if done.released or done.cancelled:
-            self._settled(done)
-        if done.cancelled:
-            self._left += done.cancelled
-            self._wake.set()
+        done = self._tell(await self._link.run(edges.settle(self._store, ended))) if ended else edges.Settled()
         soonest: dict[str, float] = {}
         for edge in found:
             if (seconds := 0.0 if edge.ended else edge.seconds) is not None:
@@ -159,8 +178,10 @@ class Waiters:
         read = Counter(edge.waiter for edge in found)
         for waiter in soonest.keys() - done.released:
             # More have probably ended. If the edges stay open, because their results are late, this must not spin.
-            behind = counts[waiter] > 0.9 * each and waiter not in done.locked and done.noted
+            behind = counts[waiter] > FULL * each and waiter not in done.locked and done.noted
             self._plan(waiter, now, None if behind else soonest[waiter], read[waiter])
+            if counts[waiter] >= LARGE and done.noted >= LARGE:
+                self._large.add(waiter)
         return bool(done.noted)
 
     async def _sweep(self, pause: Callable[[float], Awaitable[None]]) -> None:
@@ -174,8 +195,10 @@ class Waiters:
                     await self._act(await self._link.run(edges.sweep(self._store, None, LATEST)), LATEST)
                 found = await self._link.run(edges.sweep(self._store, after or edges.START))
                 self._any = bool(found or after or self._since)
-                worked = await self._act(found, edges.PAGE)
                 after = edges.next_place(found)
+                worked = await self._act([edge for edge in found if edge.waiter not in self._large], edges.PAGE)
+                if after and after[0] in self._large:  # its looks move faster than the sweep
+                    after = after[0], ADDED, "ffffffff-ffff-ffff-ffff-ffffffffffff"
                 first = first and after is not None
             except Exception as error:  # noqa: BLE001 - an edited row must not stop claims
                 log.warning("needs: %s", error)

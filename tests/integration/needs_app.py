@@ -17,6 +17,11 @@ def part(ctx: Context, n: int, more: int = 0) -> int:
 
 
 @app.handler
+async def quick(n: int) -> int:
+    return n
+
+
+@app.handler
 async def total(ctx: Context) -> int:
     return sum([member.result async for member in ctx.amembers()])
 

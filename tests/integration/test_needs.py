@@ -11,7 +11,7 @@ from rota import Client, NotFound, Submission, after
 from tests import trust
 from tests.conftest import BOUND
 from tests.integration.conftest import fleet_on
-from tests.integration.needs_app import isolated, part, total
+from tests.integration.needs_app import isolated, part, quick, total
 
 
 @pytest.fixture
@@ -42,6 +42,11 @@ def test_a_batch_grows_survives_its_scheduler_and_continues_after_a_redrive(flee
     fleet.until("the last job", lambda: client.get(after_it.id).state == "succeeded")
     assert client.wait(last, BOUND) == sum(range(20)) + 100 + 101 + 102 + 103
     assert client.wait(after_it, BOUND) == ["succeeded"]
+
+
+def test_a_large_batch_ends_once_with_all_results(fleet, client):
+    last = client.submit(total.call(), needs=map(quick.call, range(2500)))
+    assert client.wait(last, BOUND) == sum(range(2500))
 
 
 def test_a_batch_exists_once_the_caller_commits_and_the_role_of_clients_may_submit_it(fleet, client, store_url):

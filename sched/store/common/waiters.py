@@ -55,6 +55,9 @@ class Waiting(Submitting, Protocol):
         An edge stays open while the result of a `ctx.transaction()` may still arrive.
         """
 
+    def note_first(self, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
+        """The same for the members that have ended among the first open ones of a waiter. It may leave some to `note_ends`."""
+
     def still_open(self, waiters: Sequence[str]) -> Steps[set[str]]:
         """Those of these waiters that have an open edge."""
 
@@ -118,18 +121,35 @@ def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
     waits = yield from store.lock_waiters(ids)
     noted, failures = yield from store.note_ends([edge for edge in ended if edge.waiter in waits])
 
+    lenient = {edge.waiter for edge in ended if edge.regardless}
+    return (yield from _decide(store, waits, failures, lenient))._replace(locked=set(ids) - waits.keys(), noted=noted)
+
+
+@transaction(pinned=True, generic=True, again=True)
+def advance(store: Waiting, waiter: str) -> Steps[Settled]:
+    """A look at one large batch and `settle` in one step. Its edges stay in the database, which halves their cost."""
+    waits = yield from store.lock_waiters([waiter])
+    if not waits:
+        return Settled(locked=[waiter])
+    noted, failures = yield from store.note_first(waiter, PAGE)
+    return (yield from _decide(store, waits, failures, {waiter}))._replace(noted=noted)
+
+
+def _decide(
+    store: Waiting, waits: Mapping[str, bool], failures: Sequence[Failure], regardless: set[str]
+) -> Steps[Settled]:
     reasons = {each.waiter: each.why for each in reversed(failures) if waits[each.waiter]}
     if reasons:
         yield from store.give_up(reasons)
     free = {waiter for waiter, waiting in waits.items() if waiting} - reasons.keys()
     if free:
         free -= yield from store.still_open(sorted(free))
-    if lenient := sorted(free & {edge.waiter for edge in ended if edge.regardless}):
+    if lenient := sorted(free & regardless):
         free -= yield from store.reopen(lenient)
         free -= yield from store.still_open(lenient)  # a redriven member may have added members
     if free:
         yield from store.release(sorted(free))
-    return Settled(free, reasons.keys(), set(ids) - waits.keys(), noted)
+    return Settled(free, reasons.keys())
 
 
 def next_place(edges: Sequence[OpenEdge]) -> Place | None:

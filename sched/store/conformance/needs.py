@@ -370,6 +370,29 @@ def test_a_sender_needs_the_rights_for_each_member(batches: Batches) -> None:
     assert batches.states(send(send(_call("b")))) == ["scheduled"]
 
 
+@pytest.mark.parametrize("last_end", ["succeeded", "cancelled"])
+def test_the_step_for_large_batches_decides_as_a_look_does(batches: Batches, last_end: str) -> None:
+    last = batches.submit("a", "b", "c", "d")
+    batches.start()
+
+    def advance() -> tuple[int, list[str], list[str]]:
+        done = batches.house.run(waiters.advance(batches.store, last))
+        return done.noted, list(done.released), list(done.cancelled)
+
+    batches.end("a", "dead")
+    batches.end("b", result=NO_RESULT)
+    batches.end("c", result="7")
+    assert advance() == (1, [], [])
+    batches.client.redrive(batches.id_of("a"))
+    batches.start()
+    batches.end("a")
+    batches.end("b", "completed", result="8")
+    assert advance() == (2, [], [])
+    batches.end("d", last_end)
+    assert advance() == ((1, [last], []) if last_end == "succeeded" else (1, [], [last]))
+    assert [member.result for member in list(batches.client.members(last))[:3]] == [None, 8, 7]
+
+
 def test_members_come_in_pages_and_in_their_order(batches: Batches, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiters, "RESULT_PAGE", 2)
     last = batches.submit(*"edcba")

@@ -171,6 +171,11 @@ class Edges(Base):
             yield Query(sa.update(t.need).where(_SAME, _IS_OPEN), notes)
         return len(notes), failures
 
+    def note_first(self, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
+        return (
+            yield from self.note_ends([edge for edge in (yield from self.first_open([waiter], most)) if edge.ended])
+        )
+
     @staticmethod
     def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
         found = set()

@@ -99,24 +99,39 @@ select x.id::text, (select true from rota.job j where j.id = x.id and j.policy ?
 from {_IDS}
 """
 
-NOTE = f"""
-with x as materialized (
-  select {_KEY}, h.result,
-    coalesce(h.outcome, case coalesce({_STATE}, '') when '' then '{UNKNOWN}' when 'dead' then 'dead' end) as outcome,
-    case when h.outcome is null then {_DEATH} else h.reason end as reason
-  from unnest(%s::uuid[], %s::int[], %s::uuid[]) e(waiter, place, member)
-  left join lateral (select outcome, reason, result, ended_at, owner {_PAST}) h on true
-  where (h.result = '{NO_RESULT}' and {RESULT_MAY_COME}) is not true
-),
-noted as (
+_COMPLETE = f"case when h.result = '{NO_RESULT}' then ({RESULT_MAY_COME}) is not true else true end"
+_NOTE_X = """noted as (
   update rota.need e set outcome = x.outcome, reason = x.reason, result = x.result from x
-  where ({_KEY}) >= (x.waiter, x.place, x.member) and ({_KEY}) <= (x.waiter, x.place, x.member)
-    and e.outcome is null and x.outcome is not null and (e.regardless or x.outcome <> 'dead')
+  where e.ctid = x.at and e.outcome is null and x.outcome is not null and (e.regardless or x.outcome <> 'dead')
   returning e.waiter, e.place, e.member, e.regardless, e.outcome, e.reason
 )
 select n, waiter::text, member::text, outcome, reason
 from (select count(*)::int as n from noted) total left join noted on outcome <> 'succeeded' and not regardless order by place
 """
+_ROW = "select n.ctid from rota.need n where (n.waiter, n.place) = (e.waiter, e.place) and n.member between e.member and e.member"
+"""Finds edge `e` by its primary key. With a join or with `=`, the planner can read all edges of the waiter, or of the member."""
+NOTE = f"""
+with x as materialized (
+  select ({_ROW}) as at, h.result,
+    coalesce(h.outcome, case coalesce({_STATE}, '') when '' then '{UNKNOWN}' when 'dead' then 'dead' end) as outcome,
+    case when h.outcome is null then {_DEATH} else h.reason end as reason
+  from unnest(%s::uuid[], %s::int[], %s::uuid[]) e(waiter, place, member)
+  left join lateral (select outcome, reason, result, ended_at, owner {_PAST}) h on true
+  where {_COMPLETE}
+),
+{_NOTE_X}"""
+
+# This leaves what is rare to a look: deaths, missing members, and ends in the tables of later days, which a wrong clock has written.
+NOTE_FIRST = f"""
+with x as materialized (
+  select e.at, h.outcome, h.reason, h.result from (
+    select ctid as at, member from rota.need where waiter = %s and outcome is null order by place, member limit %s) e
+  cross join lateral (
+    select outcome, reason, result, ended_at, owner from rota.history h where h.job_id = e.member and h.ended_at <= now()
+    order by h.ended_at desc limit 1) h
+  where {_COMPLETE}
+),
+{_NOTE_X}"""
 
 REOPEN = """
 update rota.need e set outcome = null, reason = null
@@ -177,6 +192,10 @@ def _by_ids(statement: str, ids: Sequence[str], **more: Any) -> Steps[list[Any]]
 
 def _ids(statement: str, ids: Sequence[str]) -> Steps[set[str]]:
     return {job_id for (job_id,) in (yield from _by_ids(statement, ids))}
+
+
+def _noted(rows: list[Any]) -> tuple[int, list[Failure]]:
+    return rows[0][0], [Failure(*row[1:]) for row in rows if row[1]]
 
 
 def _place(after: Place) -> dict[str, Any]:
@@ -243,7 +262,11 @@ class Edges:
         if not edges:
             return 0, []
         rows = yield Query(NOTE, [array(column) for column in zip(*sorted(edge[:3] for edge in edges), strict=True)])
-        return rows[0][0], [Failure(*row[1:]) for row in rows if row[1]]
+        return _noted(rows)
+
+    @staticmethod
+    def note_first(waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
+        return _noted((yield Query(NOTE_FIRST, [waiter, most])))
 
     @staticmethod
     def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
