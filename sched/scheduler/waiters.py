@@ -36,7 +36,7 @@ LOOKS, EDGES = 1000, 10_000
 AT_ONCE = 100
 """The most waiters of one look. They share a page of edges."""
 BUSY = 5
-"""With this many waiters or dispatches at a time, the scheduler rests for four times as long as a look took."""
+"""With this many waiters or dispatches at a time, the scheduler rests for four times as long as a look took, unless a batch is large."""
 LONGEST_REST = 0.05
 LARGE, FULL = 100, 0.9
 """If this many members of a waiter have ended in one look, it is large. If this share has, the next look follows at once."""
@@ -114,7 +114,7 @@ class Waiters:
                 self._left.clear()
                 await asyncio.sleep(SWEEP_SECONDS)
                 continue
-            if looked >= BUSY:
+            if looked >= BUSY and not self._large:
                 await asyncio.sleep(min(4 * (time.monotonic() - began), LONGEST_REST))
             if not self._heap:
                 await self._wake.wait()
