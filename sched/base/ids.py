@@ -43,9 +43,9 @@ def new_job_id() -> str:
 
     No code relies on the time in an id. The counter keeps the short ids of one batch apart.
     """
-    ms, random = f"{time.time_ns() // 1_000_000 & (1 << 48) - 1:012x}", os.urandom(9)
+    ms, random = f"{time.time_ns() // 1_000_000 & (1 << 48) - 1:012x}", os.urandom(10)
     digits, count = random.hex(), next(_COUNTER) + os.getpid() * 1597  # forked processes share the counter's start
-    return f"{ms[:8]}-{ms[8:]}-7{count & 0xFFF:03x}-{'89ab'[random[0] & 3]}{digits[3:6]}-{digits[6:]}"
+    return f"{ms[:8]}-{ms[8:]}-7{count & 0xFFF:03x}-{'89ab'[random[0] & 3]}{digits[5:8]}-{digits[8:]}"
 
 
 def partition_of(job_id: str) -> int:
