@@ -27,7 +27,8 @@ def parse_queues(words: Iterable[str]) -> dict[str, int | None]:
     """
     queues: dict[str, int | None] = {}
     for word in words:
-        queue, colon, text = word.partition(":") if isinstance(word, str) else (word, "", "")
+        # A URL in the wrong place stays whole, so that the error masks its password.
+        queue, colon, text = word.partition(":") if isinstance(word, str) and "://" not in word else (word, "", "")
         earlier = queues.setdefault(check_name(queue, "queue"), None)
         if colon:
             queues[queue] = weight = _weight(queue, int(text) if re.fullmatch(r"-?[0-9]{1,18}", text) else text)
