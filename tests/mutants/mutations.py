@@ -1288,7 +1288,7 @@ MUTATIONS = (
     Mutation(
         "needs-does-not-wait-for-a-result",
         0,
-        (Edit(EDGES, "and {RESULT_MAY_COME}) is not true", "and false) is not true"),),
+        (Edit(EDGES, "({RESULT_MAY_COME}) is not true", "true"),),
         (CONFORMANCE + "test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies",),
     ),
     Mutation(
