@@ -107,14 +107,14 @@ def test_a_filled_store_of_the_previous_release_stays_whole(new_url):
         house.submit(later, schedule, house.job(handler="slow"), house.job(handler="slow"))
         (admitted,) = house.begin(worker, *house.claim(scheduler))
         assert house.run(store.checkup())[0].state == "warning"
-        before = rows(store, t.access, t.migration)
+        before = rows(store, t.access, t.migration, t.need)
         assert {row.state for row in before["rota_run"]} == {"succeeded", "dead", "running", "held"}
         assert all(before[f"rota_{name}"] for name in ("job", "key", "limit", "handler", "event", "member"))
 
         with closing(SqlStore(url)) as other:
             assert other.migrate() == "2"  # members of the previous release refuse any other version
 
-        assert rows(store, t.access, t.migration) == before
+        assert rows(store, t.access, t.migration, t.need) == before
         assert rows(store)["rota_migration"] == [(migrate.LATEST,)]
         assert house.future(later.id)["args"] == {"city": "Köln"}
         assert house.future("daily")["id"] == schedule.id
@@ -133,7 +133,7 @@ def test_doctor_names_missing_migrations(new_url):
     with opened(new_url(), Released) as house:
         check = house.run(house.store.checkup())[0]
         assert (check.state, check.remedy) == ("warning", "run `rota migrate`")
-        assert ": 0001, 0002, 0003" in check.text
+        assert ": 0001, 0002, 0003, 0004" in check.text
         SqlStore.migrate(house.store)
         assert house.run(house.store.checkup())[0].state == "ok"
         execute(house.store, "update rota_migration set version_num = '0002'")
