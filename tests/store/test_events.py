@@ -18,7 +18,11 @@ if TYPE_CHECKING:
     from tests.store.conftest import PostgresHouse
 
 ERROR = json.dumps({"attempt": 1, "type": "TimeoutError", "message": "no answer"})
-TRIGGERS = "select count(*) from pg_trigger t join pg_class c on c.oid = t.tgrelid where c.relname ~ '^(job|run|queue|history)'"
+TRIGGERS = """
+select count(*) from pg_trigger t join pg_class c on c.oid = t.tgrelid
+where c.relname ~ '^(job|run|queue|history)' and t.tgname <> 'keep_waiting'
+"""
+"""Counts the triggers on the way of a run. `keep_waiting` is only for updates of a due time, which no run makes."""
 
 
 def switch(house: PostgresHouse, *types: str, on: bool = True) -> None:
