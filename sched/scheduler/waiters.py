@@ -1,8 +1,9 @@
 """Decides when a scheduler looks at the jobs that wait for other jobs (`sched/store/common/waiters.py`).
 
-The end of a run tells nobody, so it costs a member no more than any other job. But no run ends soon unless a scheduler has
-dispatched it. So a scheduler *watches* the waiters of the jobs that it dispatches: it looks at once, and then with growing pauses.
-This is only a hint, and dies with the process. The truth is a sweep, which reads a page of all open edges each second, in turns.
+Workers do not report the end of a member, so a member costs them no more than any other job. Instead, a scheduler *watches* the
+waiters of the jobs that it dispatches: it looks at once, and then with growing pauses. It keeps this list only in memory.
+
+A sweep finds what the watching misses. It reads one page of the open edges each second, and starts again after the last page.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ AT_ONCE = 100
 BUSY = 5
 """With this many waiters or dispatches at a time, the scheduler rests for four times as long as a look took, unless a batch is large."""
 LONGEST_REST = 0.05
+"""The longest such rest, in seconds."""
 LARGE, FULL = 100, 0.9
 """If this many members of a waiter have ended in one look, it is large. If this share has, the next look follows at once."""
 LATEST = 100
