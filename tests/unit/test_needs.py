@@ -7,11 +7,27 @@ import itertools
 from contextlib import closing
 
 import pytest
-from rota import App, Client, Context, Refused, Retry, RunFailed, Submission, UsageError, after, every
+from rota import (
+    App,
+    Client,
+    Context,
+    DeadRun,
+    Limit,
+    NoRetry,
+    Refused,
+    Retry,
+    RunFailed,
+    Snooze,
+    Submission,
+    UsageError,
+    after,
+    every,
+)
 from rota.sched.base.ids import short
 from rota.sched.model.attempts import End
 from rota.sched.model.request import new_job, new_jobs
 from rota.sched.scheduler.waiters import Waiters
+from rota.sched.store.common import waiters as edges
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.timing.schedule import Once
@@ -181,3 +197,56 @@ async def test_a_scheduler_looks_only_at_the_batches_that_it_dispatches_and_need
 def test_the_short_ids_of_a_batch_differ_so_that_a_remedy_names_one_job():
     family = new_job(total.call(), Once(), needs=[part.call()] * 4000).family
     assert len({short(job.id) for job in family}) == 4001
+
+
+@pytest.mark.parametrize("large", [2, 100])
+async def test_a_new_scheduler_finds_all_ends_beyond_the_first_page(house, monkeypatch, large):
+    """Another scheduler has dispatched the members, and is gone. With `large=2`, each batch counts as large."""
+    monkeypatch.setattr(edges, "PAGE", 4)
+    monkeypatch.setattr(edges.sweep.__wrapped__, "__defaults__", (4,))
+    monkeypatch.setattr("rota.sched.scheduler.waiters.LARGE", large)
+    with closing(Client(house.store)) as client:
+        client.submit(total.call(), needs=[(part.call(), after("1h"))] * 9)
+        batches = {client.submit(total.call(), needs=[part.call()] * 11).id for _ in range(2)}
+    runs = house.begin(house.join("worker"), *house.claim(house.join()))
+    house.run(house.store.settle([End(run.key, run.fence, "succeeded") for run in runs]))
+    released = []
+    waiters = Waiters(house.store, Counting(house), lambda done: released.extend(done.released))
+    running = asyncio.create_task(waiters.run(lambda _: asyncio.Event().wait()))  # the first turn needs no pause
+    await until_async(lambda: len(released) >= 2)
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    assert sorted(released) == sorted(batches)
+
+
+def test_a_batch_meets_a_limit_a_snooze_on_dead_and_a_pause():
+    crossed, seen = App("crossed"), []
+
+    @crossed.handler
+    def told(dead: DeadRun) -> None:
+        seen.append(dead.handler)
+
+    @crossed.handler(limit=Limit("one", rate="1/m"), on_dead=told)
+    def step(n: int) -> int:
+        if n == 0:
+            raise NoRetry("no")
+        if n == 10 and "snoozed" not in seen:
+            seen.append("snoozed")
+            raise Snooze("5m")
+        return n
+
+    @crossed.handler
+    def last(ctx: Context) -> int:
+        return sum(member.result for member in ctx.members())
+
+    with Sandbox(crossed) as sandbox:
+        client = sandbox.client
+        job = client.submit(last.call(), needs=[step.call(n) for n in (1, 10, 0)])
+        client.pause(job)
+        sandbox.advance("1h")
+        assert sorted(seen) == ["snoozed", "step"]
+        assert [reason.code for reason in client.explain(job)] == ["paused", "dead_member"]
+        client.redrive(everything=True, args={"n": 100})
+        assert [run.handler for run in sandbox.advance("1h")] == ["step"]
+        client.resume(job)
+        assert [run.result for run in sandbox.run_due()] == [111]
