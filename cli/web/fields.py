@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.options import moment
@@ -9,7 +10,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import RUN_FILTERS, split_pairs
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
 
 def filled(query: Mapping[str, str], names: Iterable[str]) -> dict[str, str]:
@@ -34,3 +35,10 @@ def limit_of(query: Mapping[str, str]) -> int:
     if not limit.isdecimal() or len(limit) > 4 or not 0 < int(limit) <= 1000:
         raise UsageError(f"limit {limit!r}: give a number from 1 to 1000")
     return int(limit)
+
+
+def searched(command: str, query: Mapping[str, str], names: Collection[str], *more: str) -> dict[str, Any]:
+    """The fields of a screen, the filters of its address that its rows lack, and the command that shows the same."""
+    options = [f"--{name}={value}" for name, value in filled(query, [*more, *names]).items()]
+    ignored = [name for name in filled(query, RUN_FILTERS) if name not in names]
+    return {"names": names, "ignored": ignored, "command": shlex.join([*command.split(), *options])}

@@ -2,31 +2,27 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.cli.actions import ACTIONS, runs_of
+from rota.cli.actions import runs_of
 from rota.cli.web.charts import STRIP, Bar, bars, strip
-from rota.cli.web.fields import filled, keywords, limit_of
+from rota.cli.web.fields import filled, keywords, limit_of, searched
 from rota.cli.web.formats import duration, plain
+from rota.cli.web.run_lists import runs
 from rota.sched.base.durations import count_text, seconds
-from rota.sched.base.errors import NotFound, UsageError
+from rota.sched.base.errors import NotFound
 from rota.sched.client.explain import explain
-from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
-from rota.sched.model.held import is_untouched
+from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.model.run import seconds_between
-from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.status import DEGRADED
-from rota.sched.store.views import JOB_STATES, RECENT, JobView
+from rota.sched.store.views import RECENT, JobView
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from rota.cli.web.connections import Desk
-    from rota.sched.client.client import AsyncClient
     from rota.sched.store.views import Row, RunRow
 
     Context = dict[str, Any]
@@ -39,13 +35,6 @@ class Screen(NamedTuple):
     title: str
     template: str
     gather: Callable[[Desk, Query], Awaitable[Context]]
-
-
-def _searched(command: str, query: Query, names: Collection[str], *more: str) -> Context:
-    """The fields of a screen, the filters of its address that its rows lack, and the command that shows the same."""
-    options = [f"--{name}={value}" for name, value in filled(query, [*more, *names]).items()]
-    ignored = [name for name in filled(query, RUN_FILTERS) if name not in names]
-    return {"names": names, "ignored": ignored, "command": shlex.join([*command.split(), *options])}
 
 
 async def now(desk: Desk, _: Query) -> Context:
@@ -79,7 +68,7 @@ async def schedules(desk: Desk, query: Query) -> Context:
     rows = [row async for row in found]
     past = await desk.client.last_runs([row["id"] for row in rows], STRIP)
     jobs = [(row, _strip(past[row["id"]][::-1])) for row in rows]
-    return {"jobs": jobs, **_searched("rota jobs --schedules", query, JOB_FILTERS)}
+    return {"jobs": jobs, **searched("rota jobs --schedules", query, JOB_FILTERS)}
 
 
 def _strip(latest: Sequence[RunRow]) -> Any:
@@ -90,45 +79,6 @@ def _strip(latest: Sequence[RunRow]) -> Any:
         (run["state"], f"{plain(run['scheduled_for'])}: {run['state']} {run['reason'] or ''}".strip()) for run in latest
     ]
     return strip(marks, f"the latest runs: {counts}" if latest else "no run has ended yet")
-
-
-class List(NamedTuple):
-    """A tab of the screen Runs: the client's method that reads it, the command that does, its states and its filters."""
-
-    read: Callable[[AsyncClient], Callable[..., Any]]
-    command: str
-    states: Sequence[str]
-    filters: Collection[str]
-
-
-LISTS = {
-    "live": List(lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS),
-    "ended": List(
-        lambda client: partial(client.runs, history=True),
-        "rota runs --history",
-        [each for each in OUTCOMES if each != "dead"],
-        LIVE_FILTERS,
-    ),
-    "dead": List(lambda client: client.dead, "rota dead", (), RUN_FILTERS),
-    "upcoming": List(lambda client: client.jobs, "rota jobs", JOB_STATES, JOB_FILTERS),
-}
-
-
-async def runs(desk: Desk, query: Query) -> Context:
-    """A search for runs."""
-    name = query.get("list", "live")
-    if name not in LISTS:
-        raise UsageError(f"list {name!r}: use one of {', '.join(LISTS)}")
-    read, command, states, names = LISTS[name]
-    state = filled(query, ["state"])
-    if state and state["state"] not in states:
-        remedy = f"use one of {', '.join(states)}" if states else "leave it out for dead runs"
-        raise UsageError(f"state {state['state']!r}: {remedy}")
-    found = read(desk.client)(recent=True, limit=limit_of(query), **state, **keywords(filled(query, names)))
-    rows, since = [row async for row in found], found.searched_since
-    covered = f"the runs that ended since {plain(since)}" if since else f"the latest {RECENT:,}"
-    shown = {"rows": rows, "list": name, "lists": list(LISTS), "states": states, "covered": covered}
-    return shown | _searched(command, query, names, "state")
 
 
 async def job(desk: Desk, query: Query) -> Context:
@@ -186,7 +136,7 @@ async def dead(desk: Desk, query: Query) -> Context:
     filters = filled(query, RUN_FILTERS)
     found = desk.client.causes(limit=limit_of(query), **keywords(filters))
     causes = [(row, runs_of(row, filters)) async for row in found]
-    return {"causes": causes, "searched": RECENT, **_searched("rota dead --causes", query, RUN_FILTERS)}
+    return {"causes": causes, "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
 
 
 async def queues(_desk: Desk, _query: Query) -> Context:
@@ -213,7 +163,7 @@ async def load(desk: Desk, query: Query) -> Context:
         "due": chart("per_minute"),
         "spread": chart("per_minute_with_jitter"),
         "jitter": jitter,
-        **_searched("rota load", query, JOB_FILTERS, "jitter"),
+        **searched("rota load", query, JOB_FILTERS, "jitter"),
     }
 
 
@@ -227,31 +177,3 @@ SCREENS = {
     "/job": Screen("Job", "job.html", job),
 }
 """The screens by their paths."""
-
-
-async def ask(desk: Desk, query: Query) -> Context:
-    """The page of an action, which says what will happen. It also has the current values of a job that the user edits."""
-    action = ACTIONS.get(query.get("do", ""))
-    if action is None:
-        raise UsageError(f"there is no action {query.get('do')!r}")
-    values: dict[str, Any] = {}
-    if action.command == "update":
-        view = await desk.client.get(query.get("id", ""))
-        row = view.job or next(filter(is_untouched, view.runs), None)
-        if row is None:
-            raise UsageError("this job has ended, so it cannot be changed")
-        schedule = row["schedule"] if isinstance(row.get("schedule"), dict) else {}
-        values = (
-            {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
-            if schedule
-            else {"at": row["scheduled_for"]}
-        )
-        values |= {
-            "queue": row["queue"],
-            "args": json.dumps(row["args"], ensure_ascii=False),
-            "version": row.get("version"),
-        }
-        names = {"cron" if "cron" in schedule else "every", "tz", "misfire", "overlap"} if schedule else {"at"}
-        inputs = [each for each in action.inputs if each.name in names | {"queue", "args", "reason"}]
-        action = action._replace(inputs=inputs)
-    return {"action": action, "values": values}

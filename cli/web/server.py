@@ -22,11 +22,12 @@ import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
 from rota.cli.web.access import Access, Guard, User
+from rota.cli.web.ask import ask
 from rota.cli.web.connections import Desk
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
 from rota.cli.web.run_actions import Works
-from rota.cli.web.screens import SCREENS, ask
+from rota.cli.web.screens import SCREENS
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.store import open_store
