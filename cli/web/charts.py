@@ -1,38 +1,79 @@
-"""Draws charts as SVG. They have no text, so that they can be stretched: the page around them has the figures."""
+"""Draws charts as SVG. The SVG has no text, so that it can be stretched: the axes are HTML around it."""
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, NamedTuple
 
 from markupsafe import Markup
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
 HEIGHT = 60
 STEP = 10
 STRIP = 20
 """The most marks in a strip."""
+_PLOT = Markup(
+    '<div class="plot" tabindex="0" role="group" aria-label="Chart: {label}. The arrow keys read its values.">'
+    '<div class="up" aria-hidden="true">{up}</div>{chart}<div class="along" aria-hidden="true">{along}</div>'
+    '<output class="reading"></output></div>'
+)
 
 
 class Bar(NamedTuple):
-    """A bar: its height, the part of it that is bad, and the text that appears under the mouse."""
+    """A bar: its height, the text that appears under the pointer, the part of it that is bad, and its name on the axis.
+
+    Without `at`, the axis shows the beginning of the title: `09:30` for `09:30 UTC: 7 runs`.
+    """
 
     value: float
     title: str
     bad: float = 0.0
+    at: str = ""
 
 
-def bars(values: Sequence[Bar], label: str) -> Markup:
-    """Draws a bar for each value. `label` describes the chart for people who cannot see it."""
-    highest = max([1e-9, *(bar.value for bar in values)])
+def _number(value: float) -> str:
+    return f"{value:,.10g}"
+
+
+def bars(values: Sequence[Bar], label: str, unit: Callable[[float], str] = _number) -> Markup:
+    """Draws a bar for each value, with axes.
+
+    `label` describes the chart for people who cannot see it, and `unit` writes a value for the axis, such as `formats.duration`.
+    The script shows the title of the bar that the pointer or the arrow keys have chosen.
+    """
+    top = _ceiling(max((bar.value for bar in values), default=0))
     drawn = []
     for n, bar in enumerate(values):
-        drawn.append(_rect("full", n * STEP, STEP, 0, HEIGHT, bar.title))  # a target for the mouse
-        top = bar.value / highest * HEIGHT
-        drawn.append(_rect("bar", n * STEP, STEP - 2, HEIGHT - top, top))
-        drawn.append(_rect("bad", n * STEP, STEP - 2, HEIGHT - bar.bad / highest * HEIGHT, bar.bad / highest * HEIGHT))
-    return _svg("chart", len(values) * STEP, HEIGHT, drawn, label)
+        drawn.append(_rect("full", n * STEP, STEP, 0, HEIGHT, bar.title))  # a target for the pointer
+        for kind, value in (("bar", bar.value), ("bad", bar.bad)):
+            if value > 0:
+                height = max(value / top * HEIGHT, 0.6)  # one death among thousands of runs stays visible
+                drawn.append(_rect(kind, n * STEP + 1, STEP - 2, HEIGHT - height, height))
+    named = (
+        [values[round(n * (len(values) - 1) / 4)] for n in range(5)]
+        if len(values) >= 20
+        else [*values[:1], *values[1:][-1:]]
+    )
+    return _PLOT.format(
+        label=label,
+        up=_spans([unit(top), unit(top / 2), "0"]),
+        chart=_svg("chart", max(len(values), 1) * STEP, HEIGHT, drawn, label),
+        along=_spans(bar.at or bar.title.partition(": ")[0].removesuffix(" UTC") for bar in named),
+    )
+
+
+def _ceiling(highest: float) -> float:
+    """The top of an axis: a round number whose half is round, too."""
+    if highest <= 0 or highest == 1:
+        return 2
+    power = 10.0 ** math.floor(math.log10(highest))
+    return next(step * power for step in (1, 2, 4, 6, 8, 10, 20) if step * power >= highest)
+
+
+def _spans(texts: Iterable[str]) -> Markup:
+    return Markup("").join(Markup("<span>{}</span>").format(text) for text in texts)
 
 
 def strip(outcomes: Sequence[tuple[str, str]], label: str) -> Markup:
