@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -10,20 +9,18 @@ from rota.cli.actions import runs_of
 from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.fields import filled, keywords, limit_of, searched
 from rota.cli.web.formats import duration, plain
+from rota.cli.web.job_screen import job
 from rota.cli.web.run_lists import runs
 from rota.sched.base.durations import count_text, seconds
-from rota.sched.base.errors import NotFound
-from rota.sched.client.explain import explain
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
-from rota.sched.model.run import seconds_between
 from rota.sched.store.status import DEGRADED
-from rota.sched.store.views import RECENT, JobView
+from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from rota.cli.web.connections import Desk
-    from rota.sched.store.views import Row, RunRow
+    from rota.sched.store.views import RunRow
 
     Context = dict[str, Any]
     Query = Mapping[str, str]
@@ -79,56 +76,6 @@ def _strip(latest: Sequence[RunRow]) -> Any:
         (run["state"], f"{plain(run['scheduled_for'])}: {run['state']} {run['reason'] or ''}".strip()) for run in latest
     ]
     return strip(marks, f"the latest runs: {counts}" if latest else "no run has ended yet")
-
-
-async def job(desk: Desk, query: Query) -> Context:
-    """A job, or one of its runs: first why it has not run, then everything else."""
-    target, status = query.get("id", "").strip(), await desk.status()
-    client, same = desk.client, {"target": target, "command": shlex.join(["rota", "show", target])}
-    try:
-        view = await client.get(target)
-    except NotFound as error:
-        try:
-            reasons = await client.explain(target)
-        except NotFound:
-            raise error from None
-        return {"view": JobView(target, None), "reasons": reasons, "runs": [], **same}
-    found = [(run, timeline(run)) for run in (*view.runs, *view.dead, *view.history)]
-    return {"view": view, "reasons": explain(view, status, target), "runs": found, **same}
-
-
-class Moment(NamedTuple):
-    """An event in the life of a run."""
-
-    at: str
-    text: str
-    bad: bool = False
-
-
-def timeline(run: Row) -> list[tuple[Moment, str]]:
-    """The events of a run in their order, each with the time since the run was due."""
-    attempt, owner = run["attempt"], run["owner"]
-    found = [Moment(run["due_at"], "due")]
-    if run["claimed_at"]:
-        found.append(Moment(run["claimed_at"], "a scheduler took it and published its message"))
-    for error in run["errors"] or []:
-        if isinstance(error, dict) and error.get("at"):
-            what = "" if error.get("interruption") else f"{error.get('type')}: "
-            found.append(Moment(error["at"], f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
-    if run["begun_at"]:
-        where = f" on worker {owner}" if owner else ""
-        found.append(Moment(run["begun_at"], f"attempt {attempt} began{where}"))
-    if run.get("retry_at"):
-        found.append(Moment(run["retry_at"], "the next attempt starts"))
-    if end := run.get("ended_at") or run.get("died_at"):
-        outcome = run.get("outcome", "dead")
-        found.append(Moment(end, outcome, bad=outcome == "dead"))
-    found.sort(key=lambda each: each.at)
-    return [(each, _after(seconds_between(run["due_at"], each.at))) for each in found]
-
-
-def _after(span: float) -> str:
-    return "" if abs(span) < 0.0005 else f"{'+' if span > 0 else '-'}{duration(abs(span))}"
 
 
 async def dead(desk: Desk, query: Query) -> Context:
