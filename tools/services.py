@@ -25,7 +25,7 @@ import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from servers import Services, foreground, install, signals, variants, venv
+from servers import axe, Services, foreground, install, signals, variants, venv
 from servers.errors import Missing, ServerError
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -39,6 +39,8 @@ def setup(services: Services, options: argparse.Namespace) -> int:
         _install(services)
         with suppress(Missing):  # the tests that need jq report it
             install.jq_bin()
+        with suppress(Missing):  # likewise
+            axe.script(ROOT)
     return 0
 
 

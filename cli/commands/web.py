@@ -43,7 +43,7 @@ async def _serve(settings: Settings) -> None:
     server, place = load_server(), open_socket(settings.web)
     with closing(place):
         server.Access.of(settings, place.getsockname()[0])  # refuses to be open to everybody
-        address = address_of(place)
+        address = address_of(place) + f"{settings.web_prefix}/".removeprefix("/")
         output.report({"url": address}, f"The console is at {address}. Ctrl+C stops it.")
         await server.serve(settings, place, stop_on_signals())
 

@@ -1,7 +1,7 @@
 """Controls access to the console. Every request passes `Guard`, which also adds the security headers.
 
 On this host, everybody may do everything, as with `rota` itself. Beyond it, users need a password, or a reverse proxy vouches for
-their names. A reader's requests cannot change anything: only POST requests change something, and they need an operator.
+their names. In the app of a user, a function of that app can name them. A reader's requests cannot change anything: only POST requests change something, and they need an operator.
 """
 
 from __future__ import annotations
@@ -9,15 +9,19 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
+import inspect
 import ipaddress
 import secrets
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
+from rota.cli.web.prefix import own_path
 from rota.sched.base.errors import UsageError
+from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import MutableHeaders
-from starlette.requests import HTTPConnection
+from starlette.requests import HTTPConnection, Request
 from starlette.responses import PlainTextResponse
 
 if TYPE_CHECKING:
@@ -40,10 +44,13 @@ SLOWLY = 1.0
 
 
 class User(NamedTuple):
-    """A user of the console. Readers may not change anything."""
+    """A user of the console. The `name` goes into the record of changes, and only an `operator` may change something."""
 
     name: str
     operator: bool
+
+
+Identify = Callable[[Request], User | Awaitable[User | None] | None]
 
 
 @dataclass(frozen=True)
@@ -55,6 +62,7 @@ class Access:
     header: the header in which a reverse proxy on this host names the user.
     operators: the users who may change something, if a proxy names them. `*` means all.
     names: the console's own host names. Only needed if the proxy passes on the `Host` of the browser.
+    identify: the function with which the app around the console names the user. It replaces the other ways.
     """
 
     host: str
@@ -63,6 +71,7 @@ class Access:
     header: str = ""
     operators: tuple[str, ...] = ()
     names: tuple[str, ...] = ()
+    identify: Identify | None = None
 
     def __post_init__(self) -> None:
         if not (self.local or self.closed):
@@ -84,10 +93,22 @@ class Access:
     @property
     def closed(self) -> bool:
         """Whether users need a password or a proxy."""
-        return bool(self.password or self.read_password or self.header)
+        return bool(self.password or self.read_password or self.header or self.identify)
+
+    async def identified(self, request: Request) -> User | None:
+        """The user who sent a request. None if nothing vouches for them."""
+        if self.identify is None:
+            return self.user(request)
+        answer = await run_in_threadpool(self.identify, request)  # a plain function may block
+        user = await answer if inspect.isawaitable(answer) else answer
+        if user is None:
+            return None
+        if not (isinstance(user, User) and isinstance(user.name, str) and isinstance(user.operator, bool)):
+            raise TypeError(f"the console's `user` returned {user!r}: return User(name, operator=True or False), or None")
+        return User(user.name[:100] or "web", user.operator)
 
     def user(self, request: HTTPConnection) -> User | None:
-        """The user who sent a request. None if nothing vouches for them."""
+        """The user for whom a password or a proxy vouches."""
         if not self.closed:
             return User("web", operator=True)
         peer = request.client.host if request.client else ""
@@ -152,8 +173,8 @@ class Guard:
                     headers.setdefault(name, value)
             await send(message)
 
-        request = HTTPConnection(scope)
-        user = self._access.user(request)
+        request = Request(scope)
+        user = None if own_path(scope) in OPEN else await self._access.identified(request)
         refusal = self._refuse(request, scope["method"], user)
         if refusal is None:
             scope["user"] = user
@@ -164,8 +185,10 @@ class Guard:
     def _refuse(self, request: HTTPConnection, method: str, user: User | None) -> PlainTextResponse | None:
         if foreign := self._access.foreign(request):
             return _no(403, f"open the console as localhost, not as {foreign}, or add this name to ROTA_WEB_NAMES")
-        if request.scope["path"] in OPEN:
+        if own_path(request.scope) in OPEN:
             return None
+        if user is None and self._access.identify:
+            return _no(403, "log in to this site as a user who may open the console")
         if user is None:
             ask = {"WWW-Authenticate": 'Basic realm="Rota", charset="UTF-8"'}
             return _no(
@@ -185,7 +208,8 @@ def _from_here(request: HTTPConnection) -> bool:
     site, origin = request.headers.get("Sec-Fetch-Site"), request.headers.get("Origin")
     if site is not None:
         return site in {"same-origin", "none"}
-    return origin is None or urlsplit(origin).netloc == request.headers.get("Host")
+    hosts = (request.headers.get("Host"), request.headers.get("X-Forwarded-Host"))  # other sites can set neither
+    return origin is None or urlsplit(origin).netloc in filter(None, hosts)
 
 
 def _no(status: int, why: str, headers: dict[str, str] | None = None) -> PlainTextResponse:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from markupsafe import Markup
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
 HEIGHT = 60
 STEP = 10
@@ -74,6 +74,15 @@ def _ceiling(highest: float) -> float:
 
 def _spans(texts: Iterable[str]) -> Markup:
     return Markup("").join(Markup("<span>{}</span>").format(text) for text in texts)
+
+
+def shares(counts: Mapping[str, int], label: str) -> Markup:
+    """Draws one bar that the states divide by their numbers. A rare state stays visible."""
+    least, drawn, x = sum(counts.values()) / 200, [], 0.0
+    for state, count in counts.items():
+        drawn.append(_rect(f"share {state}", x, max(count, least), 0, 1, f"{count:,} {state}"))
+        x += max(count, least)
+    return _svg("shares", x, 1, drawn, label)
 
 
 def strip(outcomes: Sequence[tuple[str, str]], label: str) -> Markup:

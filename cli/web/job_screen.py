@@ -5,9 +5,11 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.cli.web.batches import batch
 from rota.cli.web.formats import duration
+from rota.cli.web.gaps import gaps
 from rota.sched.base.errors import NotFound
-from rota.sched.client.explain import explain
+from rota.sched.model.backfill import MARK
 from rota.sched.model.run import seconds_between
 from rota.sched.store.views import JobView
 
@@ -29,9 +31,16 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
             reasons = await client.explain(target)
         except NotFound:
             raise error from None
-        return {"view": JobView(target, None), "reasons": reasons, "runs": [], **same}
+        return {"view": JobView(target, None), "reasons": reasons, "runs": [], "batch": None, "gaps": None, **same}
     found = [(run, timeline(run)) for run in (*view.runs, *view.dead, *view.history)]
-    return {"view": view, "reasons": explain(view, status, target), "runs": found, **same}
+    return {
+        "view": view,
+        "reasons": await client.explain(target),
+        "runs": found,
+        "batch": await batch(client, view, query),
+        "gaps": None if "@" in target else await gaps(client, view.job, status.now),
+        **same,
+    }
 
 
 class Moment(NamedTuple):
@@ -49,7 +58,11 @@ def timeline(run: Row) -> list[tuple[Moment, str]]:
     if run["claimed_at"]:
         found.append(Moment(run["claimed_at"], "a scheduler took it and published its message"))
     for error in run["errors"] or []:
-        if isinstance(error, dict) and error.get("at"):
+        if not (isinstance(error, dict) and error.get("at")):
+            continue
+        if MARK in error:
+            found.append(Moment(error["at"], str(error.get("message"))))
+        else:
             what = "" if error.get("interruption") else f"{error.get('type')}: "
             found.append(Moment(error["at"], f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
     if run["begun_at"]:

@@ -16,7 +16,7 @@ import secrets
 from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, unquote, urlencode, urlsplit
 
 import jinja2
 import uvicorn
@@ -26,6 +26,7 @@ from rota.cli.web.ask import ask
 from rota.cli.web.connections import Desk
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
+from rota.cli.web.prefix import Prefix, own_path
 from rota.cli.web.run_actions import Works
 from rota.cli.web.screens import SCREENS
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
@@ -60,17 +61,16 @@ _TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS)
 
 
 def console(settings: Settings, access: Access) -> Starlette:
-    """Creates the web application."""
+    """Creates the web application. It connects at its first request, because a mounted app gets no lifespan."""
     store = open_store(settings.store)
 
     @asynccontextmanager
     async def lifespan(app: Starlette) -> AsyncIterator[None]:
         with closing(store):
-            app.state.desk, app.state.works = Desk(store), Works(settings.store)
             yield
             await app.state.desk.close()
 
-    return Starlette(
+    app = Starlette(
         routes=[
             *(Route(path, _screen) for path in SCREENS),
             Route("/do", _ask),
@@ -86,6 +86,9 @@ def console(settings: Settings, access: Access) -> Starlette:
         exception_handlers={RotaError: _failed},
         lifespan=lifespan,
     )
+    app.add_middleware(Prefix, prefix=settings.web_prefix, paths={getattr(each, "path", "") for each in app.routes})
+    app.state.desk, app.state.works = Desk(store), Works(settings.store)
+    return app
 
 
 # Pages.
@@ -101,10 +104,10 @@ async def _render(request: Request, template: str, status: int = 200, **context:
         health = None
     done = request.app.state.works.get(request.query_params.get("done", ""))
     user: User = request.scope["user"]
-    here = f"{request.url.path}?{urlencode([each for each in request.query_params.multi_items() if each[0] != 'done'])}"
+    here = f"{own_path(request.scope)}?{urlencode([each for each in request.query_params.multi_items() if each[0] != 'done'])}"
     shared = {
         "screens": SCREENS,
-        "path": request.url.path,
+        "path": request.scope["path"],
         "root": request.scope.get("root_path", ""),
         "query": request.query_params,
     }
@@ -121,7 +124,7 @@ async def _render(request: Request, template: str, status: int = 200, **context:
 
 
 async def _screen(request: Request) -> Response:
-    screen = SCREENS[request.url.path.removeprefix(request.scope.get("root_path", "")) or "/"]
+    screen = SCREENS[own_path(request.scope)]
     for name in RUN_FILTERS:
         if len(request.query_params.getlist(name)) > 1:
             raise UsageError(f"the address has {name} twice, and a screen takes one value: remove the other")
@@ -217,7 +220,8 @@ def _local(address: str) -> str:
     safe = (
         address.startswith("/") and not address.startswith(("//", "/\\")) and not parts.netloc and address.isprintable()
     )
-    return address if safe else "/"
+    steps = unquote(parts.path).replace("\\", "/").split("/")
+    return address if safe and ".." not in steps else "/"  # `..` would leave the prefix
 
 
 # The process.

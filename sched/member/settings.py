@@ -109,6 +109,8 @@ class Settings:
     """Users whom the reverse proxy names and who may change something, separated by commas. `*` means all."""
     web_names: tuple[str, ...] = ()
     """Host names of the console, separated by commas. Only needed without a password, if the reverse proxy passes on the `Host`."""
+    web_prefix: str = ""
+    """Path at which a reverse proxy serves the console, such as `/rota`. Default: the proxy's header `X-Forwarded-Prefix`."""
 
     def __post_init__(self) -> None:
         for each in fields(self):
@@ -124,6 +126,7 @@ class Settings:
         object.__setattr__(self, "max_memory", _memory(self.max_memory))
         for name in ("web_operators", "web_names"):
             object.__setattr__(self, name, _names(getattr(self, name)))
+        object.__setattr__(self, "web_prefix", path_prefix(self.web_prefix, "ROTA_WEB_PREFIX"))
         object.__setattr__(self, "queues", _queues(self.queues))
         object.__setattr__(self, "broker", _with_password(self.broker, self.broker_password))
         _check_namespace(self.namespace)
@@ -179,7 +182,7 @@ class Settings:
         for name in ("store", "broker"):
             url = value[name]
             value[name] = (mask(url) if masked else url) or None
-        for name in ("app", "namespace", "metrics", "web_user_header"):
+        for name in ("app", "namespace", "metrics", "web_user_header", "web_prefix"):
             value[name] = value[name] or None
         return value
 
@@ -189,6 +192,13 @@ _EXAMPLES = {
     "broker": "amqp://rota:secret@127.0.0.1:5672/",
     "app": "billing:app",
 }
+
+
+def path_prefix(text: str, what: str) -> str:
+    """Returns a path without its last slash. Raises UsageError for anything with which a link could lead elsewhere."""
+    if not re.fullmatch(r"(/(?!\.\.?(/|$))[\w.~@:+=-]+)*/?", text, re.ASCII):
+        raise UsageError(f"{what} is {text!r}, which is no plain path: give one such as /rota or /ops/rota")
+    return text.removesuffix("/")
 
 
 def _with_history_keep(found: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
