@@ -89,6 +89,20 @@ ACTIONS: dict[str, Action] = {
         _DEAD,
     ),
     "discard": Action("discard", "Discard", "These dead runs move to history, and never run again.", scope=_DEAD),
+    "redrive-members": Action(
+        "redrive",
+        "Redrive dead members",
+        "All dead members of this batch run again, with all their attempts.",
+        [Input("rate", "Rate", "10/s", "how many start per second; empty for all at once")],
+        ["members-of"],
+    ),
+    "backfill": Action(
+        "backfill",
+        "Backfill",
+        "The missed ticks of this range run, each under its original time, with the schedule's present arguments.",
+        [Input("rate", "Rate", "10/s", "how many start per second; empty for all at once")],
+        ["from", "to"],
+    ),
     "pause-limit": Action(
         "limits pause",
         "Pause",

@@ -25,7 +25,7 @@ import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from servers import axe, Services, foreground, install, signals, variants, venv
+from servers import Services, axe, foreground, install, signals, variants, venv
 from servers.errors import Missing, ServerError
 
 ROOT = Path(__file__).resolve().parent.parent

@@ -104,7 +104,9 @@ class Access:
         if user is None:
             return None
         if not (isinstance(user, User) and isinstance(user.name, str) and isinstance(user.operator, bool)):
-            raise TypeError(f"the console's `user` returned {user!r}: return User(name, operator=True or False), or None")
+            raise TypeError(
+                f"the console's `user` returned {user!r}: return User(name, operator=True or False), or None"
+            )
         return User(user.name[:100] or "web", user.operator)
 
     def user(self, request: HTTPConnection) -> User | None:

@@ -47,7 +47,9 @@ async def gaps(client: AsyncClient, job: Row | None, now: str) -> dict[str, Any]
     except (NotFound, Refused, UsageError):  # it has just ended, or the store cannot backfill
         return None
     stretches = [Stretch(list(same)) for why, same in groupby(found.gaps, lambda gap: gap.reason) if why != UNKNOWN]
-    known = [Stretch(list(same)) for unknown, same in groupby(found.gaps, lambda gap: gap.reason == UNKNOWN) if not unknown]
+    known = [
+        Stretch(list(same)) for unknown, same in groupby(found.gaps, lambda gap: gap.reason == UNKNOWN) if not unknown
+    ]
     return {
         "since": start.isoformat(),
         "missed": sum(len(each.gaps) for each in stretches),

@@ -1,8 +1,8 @@
 """The console as a part of your own ASGI app, such as one of FastAPI or Starlette. It needs the extra `web`.
 
-    from rota.web import Console
+from rota.web import Console
 
-    app.mount("/rota", Console(password=os.environ["CONSOLE_PASSWORD"]))
+app.mount("/rota", Console(password=os.environ["CONSOLE_PASSWORD"]))
 """
 
 from __future__ import annotations

@@ -104,7 +104,9 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser):
         client.pause(name, reason=LONG)
         client.submit(call("echo", value=LONG), after("3h"))
         client.submit(call("sleep", seconds=600), key="slow")
-        client.submit(call("fail", times=9), retry={"attempts": 3, "base": "1h", "cap": "1h", "jitter": "none"}, key="again")
+        client.submit(
+            call("fail", times=9), retry={"attempts": 3, "base": "1h", "cap": "1h", "jitter": "none"}, key="again"
+        )
         fleet.until("a retry", lambda: client.get("again").state == "retrying")
     jobs = [f"/job?id={each}" for each in ("hourly", "batch", "again", name)]
     paths = dict.fromkeys([*(each for each in ALL if each != "/job"), *SCREENS, *jobs, f"/do?do=update&id={name}"])
@@ -170,7 +172,9 @@ def test_a_batch_and_the_gaps_of_a_schedule_have_buttons(fleet, console, browser
         assert "55 of 57 have succeeded" in browser.open(console.url + "/job?id=batch")
 
         def succeeded():
-            return fleet.value("select count(*) from rota.history where job_id = %s and outcome = 'succeeded'", schedule)
+            return fleet.value(
+                "select count(*) from rota.history where job_id = %s and outcome = 'succeeded'", schedule
+            )
 
         shown = browser.open(console.url + "/job?id=hourly")
         assert all(words in shown for words in ("3 ticks were missed", "All 3 ticks", EVIL))
@@ -218,7 +222,9 @@ def test_the_keyboard_is_enough_and_a_refresh_keeps_its_place(fleet, console, br
         assert not reading()
         browser.until(
             "the value under the pointer",
-            lambda: ActionChains(driver).move_to_element(driver.find_element("class name", "chart")).perform() or reading(),
+            lambda: (
+                ActionChains(driver).move_to_element(driver.find_element("class name", "chart")).perform() or reading()
+            ),
         )
         keys("2")
         browser.sees("Latest runs")
