@@ -189,20 +189,21 @@ class Guard:
             return _no(403, f"open the console as localhost, not as {foreign}, or add this name to ROTA_WEB_NAMES")
         if own_path(request.scope) in OPEN:
             return None
-        if user is None and self._access.identify:
-            return _no(403, "log in to this site as a user who may open the console")
         if user is None:
-            ask = {"WWW-Authenticate": 'Basic realm="Rota", charset="UTF-8"'}
-            return _no(
-                401,
-                "a password is missing or wrong",
-                ask if self._access.password or self._access.read_password else {},
-            )
+            return self._unknown()
         if method in {"GET", "HEAD"}:
             return None
         if not user.operator:
             return _no(403, f"{user.name} may only read")
         return None if _from_here(request) else _no(403, "this request comes from another site")
+
+    def _unknown(self) -> PlainTextResponse:
+        if self._access.identify:
+            return _no(403, "log in to this site as a user who may open the console")
+        ask = {"WWW-Authenticate": 'Basic realm="Rota", charset="UTF-8"'}
+        return _no(
+            401, "a password is missing or wrong", ask if self._access.password or self._access.read_password else {}
+        )
 
 
 def _from_here(request: HTTPConnection) -> bool:

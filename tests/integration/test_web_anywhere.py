@@ -104,9 +104,7 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser):
         client.pause(name, reason=LONG)
         client.submit(call("echo", value=LONG), after("3h"))
         client.submit(call("sleep", seconds=600), key="slow")
-        client.submit(
-            call("fail", times=9), retry={"attempts": 3, "base": "1h", "cap": "1h", "jitter": "none"}, key="again"
-        )
+        client.submit(call("fail", times=9), retry={"attempts": 3, "base": "1h", "cap": "1h"}, key="again")
         fleet.until("a retry", lambda: client.get("again").state == "retrying")
     jobs = [f"/job?id={each}" for each in ("hourly", "batch", "again", name)]
     paths = dict.fromkeys([*(each for each in ALL if each != "/job"), *SCREENS, *jobs, f"/do?do=update&id={name}"])
