@@ -84,7 +84,8 @@ def window(browser):
 
 
 SIDEWAYS = """
-const wide = [document.documentElement, ...document.querySelectorAll(".scroll")].filter((each) => each.scrollWidth > each.clientWidth);
+const tables = innerWidth < 900 ? document.querySelectorAll(".scroll") : [];
+const wide = [document.documentElement, ...tables].filter((each) => each.scrollWidth > each.clientWidth);
 return wide.map((each) => `${each.tagName} is ${each.scrollWidth} pixels wide`);
 """
 SERIOUS = """

@@ -120,13 +120,17 @@ button.addEventListener("click", () => {
   showPause();
 });
 
-main.addEventListener("pointerover", (event) => {
+function point(event) {
   const plot = event.target.closest(".plot");
   for (const each of main.querySelectorAll(".plot")) {
     if (each === plot) choose(plot, [...plot.querySelectorAll(".full")].indexOf(event.target));
     else if (each !== document.activeElement) choose(each, -1);
   }
-});
+}
+
+// A pointer that rests on a chart causes neither event, so it leaves the choice to the keys.
+main.addEventListener("pointermove", point);
+main.addEventListener("pointerdown", point);
 
 main.addEventListener("focusout", (event) => {
   if (event.target.matches(".plot")) choose(event.target, -1);
