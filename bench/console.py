@@ -10,6 +10,7 @@ the pages of 8 kB that Postgres read for one request, most of them from memory.
 from __future__ import annotations
 
 import json
+import random
 import statistics
 import subprocess
 import time
@@ -22,6 +23,7 @@ from urllib.parse import urlencode, urlsplit
 from common import ROTA, Bench, Report, Size, end, open_bench, own_postgres, parse
 from handlers import noop
 from rota import Client, Submission, cron
+from rota.sched.member.trends import Trends
 from statements import Counted, Statements
 from stock import end as store_ended
 from stock import store
@@ -37,6 +39,31 @@ select gen_random_uuid(), at, at, 'its only attempt failed with ValueError: user
   '{"a": 1}', 1, 0, at, at, jsonb_build_array(jsonb_build_object('type', 'ValueError', 'traceback', repeat('line of code ', 200)))
 from (select n, now() - make_interval(secs => n) as at from generate_series(1, %(runs)s::int) n) x
 """
+
+
+MEMBER = """
+insert into rota.member (kind, state, host, pid, version, started_at, beat_at, ended_at, stats)
+values ('worker', 'left', 'bench', 1, '0', to_timestamp(%(start)s), to_timestamp(%(end)s), to_timestamp(%(end)s), %(stats)s::jsonb)
+"""
+DEPLOYS = 4
+HANDLERS = 40
+
+
+def add_workers(bench: Bench, workers: int) -> None:
+    """Store the rows of a day's workers, which each deploy has replaced. Each has run all handlers all the time."""
+    chance, now, life = random.Random(0), time.time(), 86_400 // DEPLOYS
+    clock = [now]
+    for deploy in range(DEPLOYS):
+        start, trends = now - (deploy + 1) * life, Trends(lambda: clock[0])
+        for second in range(0, life, 60):
+            clock[0] = start + second
+            numbers = chance.choices(range(HANDLERS), k=200)
+            trends.ran([f"handler_{n}" for n in numbers], [chance.lognormvariate(n / 8 - 4, 0.5) for n in numbers])
+            trends.failed(f"handler_{numbers[0]}", dead=False)
+            trends.started([f"q{n}" for n in range(4)], [chance.expovariate(10) for _ in range(4)])
+        stats = json.dumps({"trends": {"app": "bench", **trends.packed(final=True)}})
+        for _ in range(workers):
+            bench.db.execute(MEMBER, {"start": start, "end": start + life, "stats": stats})
 
 
 def addresses(job: str) -> dict[str, str]:
@@ -55,6 +82,7 @@ def addresses(job: str) -> dict[str, str]:
         "dead runs": "/runs?list=dead",
         "causes of death": "/dead",
         "queues": "/queues",
+        "handlers": "/handlers",
         "next 24 hours": "/load",
         "one job": f"/job?{urlencode({'id': job})}",
     }
@@ -83,6 +111,7 @@ def main(options: argparse.Namespace) -> None:
             day = datetime.now(UTC).date() - timedelta(days=ago)
             store_ended(bench.db, options.ended // DAYS, day, progress=report.log)
         bench.db.execute(DEAD, {"runs": options.dead})
+        add_workers(bench, options.workers)
         with Client.open(bench.store) as client:
             when = cron("0 2 * * *", tz="Europe/Paris")
             client.submit_many(
@@ -126,6 +155,7 @@ if __name__ == "__main__":
             ended=Size(5_000_000, 500_000, 10_000, "ended runs"),
             dead=Size(100_000, 10_000, 500, "dead runs"),
             schedules=Size(1_000, 1_000, 100, "schedules"),
+            workers=Size(16, 16, 2, "workers at a time"),
             requests=Size(9, 5, 2, "requests for each page"),
         )
     )

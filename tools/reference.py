@@ -187,6 +187,8 @@ VALUES = (
     rota.JobRow,
     rota.RunRow,
     rota.CauseRow,
+    rota.HandlerFigures,
+    rota.HandlerPeriod,
     rota.DayRow,
     rota.StatusView,
     rota.Event,

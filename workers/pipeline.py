@@ -269,6 +269,7 @@ class Pipeline:
         delays = [run.schedule_lag + run.queue_lag for run in first]
         self.stats.observe("start", delays)
         self.stats.started(delays)
+        self.stats.trends.started([batch[run.key].queue for run in first], delays)
         if attempts:
             self._stir(now)
             self.executor.submit(attempts)
@@ -290,10 +291,13 @@ class Pipeline:
                 end = judge(attempt, value, error, random.random(), now - attempt.began)  # noqa: S311 - jitter
             self._pass_on(attempt, end, error)
         self.stats.observe("run", [now - attempt.began for attempt, _, _ in ended])
+        self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].took for each in ended])
 
     def _pass_on(self, attempt: Attempt, end: End, error: BaseException | None) -> None:
         failure_log.log_attempt(attempt, end)
         attempt.result = None
+        if end.kind in {"retry", "dead"} and not attempt.dropped:
+            self.stats.trends.failed(attempt.run.handler, dead=end.kind == "dead")
         if end.kind == "dead" and not attempt.dropped:
             attempt.error = error
         elif error is not None:

@@ -181,7 +181,7 @@ class Worker:
         """Whether handlers are still running that cannot be stopped."""
 
     def _open_metrics(self) -> ProcessMetrics:
-        metrics = ProcessMetrics(monitor.Collector(self._stats, "worker").collect, of_app)
+        metrics = ProcessMetrics(monitor.Collector(self._stats, "worker", self._app.handlers).collect, of_app)
         if self._parent is not None and self._parent.metrics is not None:
             metrics.report_to(self._parent.metrics)
         else:
@@ -317,7 +317,7 @@ class Worker:
             trust,
             self._stats,
             beat=settings.beat,
-            figures=lambda: (self._figures(trust, pipeline), None),
+            figures=lambda: (self._report(trust, pipeline), None),
             running=pipeline.running,
         )
         heart.start()
@@ -337,7 +337,7 @@ class Worker:
             if stop.is_set():
                 await self._drain(pipeline)
                 await asyncio.to_thread(heart.stop)  # a heartbeat after leaving would look like a death
-                await self._end_link.run(store.leave(member, self._figures(trust, pipeline)))
+                await self._end_link.run(store.leave(member, self._report(trust, pipeline, final=True)))
                 log.info("worker %s left", member)
         finally:
             await self._consumer.cancel()
@@ -445,6 +445,11 @@ class Worker:
             pipeline.executor.abandon(attempt)
         await until(lambda: pipeline.idle, 0.7 * rest)
         await self._publisher.flush(0.5)
+
+    def _report(self, trust: Trust, pipeline: Pipeline, *, final: bool = False) -> Mapping[str, Any]:
+        """Returns the figures with those of each handler and queue."""
+        trends = self._stats.trends.packed(final=final)
+        return {**self._figures(trust, pipeline), "trends": {"app": self._app.name, **trends}}
 
     def _figures(self, trust: Trust, pipeline: Pipeline) -> Mapping[str, Any]:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""

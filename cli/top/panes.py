@@ -7,12 +7,13 @@ import shlex
 import subprocess
 import sys
 from textwrap import wrap
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from rich.text import Text
 from rota.cli.actions import ACTIONS, command, runs_of
 from rota.cli.options import options_for
 from rota.cli.render import output, rows
+from rota.cli.render.handlers import changes_text, failed_text, rate_text, time_text
 from rota.cli.render.status import Rates, picture
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from rota.sched.client.client import Client
+    from rota.sched.model.trends import HandlerFigures, HandlerPeriod
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import Row
 
@@ -53,6 +55,22 @@ def _job(row: Row) -> dict[str, str]:
 
 def _run(row: Row) -> dict[str, str]:
     return {"id": output.run_id(row["job_id"], row["scheduled_for"])}
+
+
+def _handlers(client: Client, which: Mapping[str, Any]) -> list[HandlerFigures]:
+    found = client.handler_figures()
+    return [row for row in found if which.get("handler") in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
+
+
+def _both(title: str, width: int, text: Callable[[HandlerPeriod], str]) -> tuple[str, int, Callable[[Row], object]]:
+    """A column with a figure of the last hour, and that of the last day."""
+    return title, width, lambda row: f"{text(row['hour'])} ({text(row['day'])})".replace(" ", "").replace("(", " (")
+
+
+def _remarks(row: Row) -> str:
+    return "; ".join(
+        filter(None, [changes_text(cast("HandlerFigures", row)), row["limit"] and f"limit {row['limit']}"])
+    )
 
 
 PANES = (
@@ -111,8 +129,23 @@ PANES = (
         {"p": lambda queue: "resume" if queue["paused"] else "pause"},
         lambda queue: {"queue": queue["name"]},
     ),
+    Pane(
+        "Handlers",
+        _handlers,
+        ("handler",),
+        [
+            ("HANDLER", 18, lambda row: row["handler"]),
+            _both("HOUR (DAY)", 17, rate_text),
+            _both("FAILED", 13, failed_text),
+            _both("MEDIAN", 15, lambda period: time_text(period["p50_s"])),
+            _both("P95", 15, lambda period: time_text(period["p95_s"])),
+            ("CHANGE, LIMIT", 0, _remarks),
+        ],
+        {},
+        lambda row: {"handler": f"{row['app']}.{row['handler']}"},
+    ),
 )
-"""The panes, by their keys 1 to 5."""
+"""The panes, by their keys 1 to 6."""
 
 
 class Top:
@@ -179,7 +212,7 @@ class Top:
             self._page = []
         elif key in {"escape", "left"}:
             self._page, self._filter = [], ""
-        elif key in "12345":
+        elif key in "123456":
             self._pane, self._cursor, self._filter, self._rows, self._page = int(key) - 1, 0, "", [], []
             self.note = ""
         elif key in {"up", "down", "k", "j"}:
@@ -248,7 +281,7 @@ class Top:
         drawn = [Text(_line(pane, [title for title, _, _ in pane.columns], width), "bold")]
         for number, row in enumerate(found[first : first + room], first):
             cells = [" ".join(str(value(row)).split()) for _, _, value in pane.columns]
-            style = "red" if row.get("overdue") else ""
+            style = "red" if row.get("overdue") or ("hour" in row and row["changes"]) else ""
             drawn.append(Text(_line(pane, cells, width), "reverse" if number == self._cursor else style))
         drawn += [] if found else [Text("nothing here")]
         return [*drawn, *[Text()] * (height - 1 - len(drawn)), foot]
@@ -274,7 +307,7 @@ class Top:
             return Text(f"/{self._filter}   Esc shows all", "bold")
         keys = {key: ACTIONS[choose({"paused": False})].title for key, choose in pane.keys.items()} if pane else {}
         acts = "".join(f"   {key} {title.lower()}" for key, title in keys.items())
-        return Text(f"Enter opens   / filters{acts}   q quits" if pane else "1 to 5 change the view   q quits", "dim")
+        return Text(f"Enter opens   / filters{acts}   q quits" if pane else "1 to 6 change the view   q quits", "dim")
 
 
 def _line(pane: Pane, cells: Sequence[str], width: int) -> str:

@@ -16,6 +16,7 @@ from rota.sched.store.views import RECENT
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rota.sched.model.trends import HandlerFigures
     from rota.sched.store.protocol import Store
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import Row
@@ -38,6 +39,9 @@ class Desk:
         self._reading = asyncio.Lock()
         self._status: tuple[float, StatusView | RotaError] | None = None
         """The last status or error, with its time."""
+        self._adding = asyncio.Lock()
+        self._figures: tuple[float, list[HandlerFigures]] = (0.0, [])
+        """The figures of the handlers, with the time until which users share them."""
         self._forecasting = asyncio.Lock()
         self._forecasts: dict[str, tuple[float, tuple[Row, list[str]]]] = {}
 
@@ -58,6 +62,14 @@ class Desk:
             if isinstance(self._status[1], RotaError):
                 raise self._status[1]
             return self._status[1]
+
+    async def handler_figures(self) -> list[HandlerFigures]:
+        """The figures of the handlers. The longer it takes to add them up, the longer users share them, up to FORECAST."""
+        async with self._adding:
+            if (began := time.monotonic()) >= self._figures[0]:
+                found = await self.client.handler_figures()
+                self._figures = began + min(FORECAST, max(FRESH, 20 * (time.monotonic() - began))), found
+            return self._figures[1]
 
     async def forecast(self, filters: Mapping[str, str], jitter: float) -> tuple[Row, list[str]]:
         """The load of the next 24 hours. It changes little within FORECAST seconds."""

@@ -11,6 +11,7 @@ from rota.cli.web.fields import filled, keywords, limit_of, searched
 from rota.cli.web.formats import duration, plain
 from rota.cli.web.job_screen import job
 from rota.cli.web.run_lists import runs
+from rota.cli.web.trends import handlers, queues
 from rota.sched.base.durations import count_text, seconds
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.store.status import DEGRADED
@@ -55,7 +56,9 @@ async def now(desk: Desk, _: Query) -> Context:
         "ended": ended,
         "slowest": slowest,
         "runs": bars(runs, f"{count_text(ended, 'run')} ended in the last hour, minute by minute"),
-        "late": bars(late, f"in the last hour, runs started up to {duration(slowest)} late, minute by minute"),
+        "late": bars(
+            late, f"in the last hour, runs started up to {duration(slowest)} late, minute by minute", duration
+        ),
     }
 
 
@@ -84,11 +87,6 @@ async def dead(desk: Desk, query: Query) -> Context:
     found = desk.client.causes(limit=limit_of(query), **keywords(filters))
     causes = [(row, runs_of(row, filters)) async for row in found]
     return {"causes": causes, "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
-
-
-async def queues(_desk: Desk, _query: Query) -> Context:
-    """Queues, members and limits. The status has all of them."""
-    return {"command": "rota status"}
 
 
 async def load(desk: Desk, query: Query) -> Context:
@@ -121,6 +119,7 @@ SCREENS = {
     "/dead": Screen("Dead", "dead.html", dead),
     "/queues": Screen("Queues", "queues.html", queues),
     "/load": Screen("Next 24 hours", "load.html", load),
+    "/handlers": Screen("Handlers", "handlers.html", handlers),
     "/job": Screen("Job", "job.html", job),
 }
 """The screens by their paths."""

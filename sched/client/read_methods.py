@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.client import lists, plans
+from rota.sched.client import lists, plans, trends
 from rota.sched.client.base import Base, listing, request
 from rota.sched.client.members import Members
 from rota.sched.client.show import showing
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.model.needs import BatchMember
     from rota.sched.model.policy import Duration
     from rota.sched.model.states import Outcome, State
+    from rota.sched.model.trends import HandlerFigures
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import CauseRow, DayRow, JobRow, JobState, JobView, RunRow
 
@@ -165,6 +166,16 @@ class ReadMethods(Base):
     def status(self) -> Plan[StatusView]:
         """Returns the status of members, jobs, runs and queues, as `rota status` shows it."""
         return (yield from plans.single(self.store.status()))
+
+    @request
+    def handler_figures(self) -> Plan[list[HandlerFigures]]:
+        """Returns each handler's rate, failures and durations in the last hour and day, as the console's screen Handlers shows them.
+
+            slow = [row["handler"] for row in client.handler_figures() if "slower" in row["changes"]]
+
+        Handlers that have changed come first. Workers count the figures, so this reads no history.
+        """
+        return (yield from trends.of_handlers(self.store))
 
     @request
     def wait(

@@ -62,6 +62,8 @@ if TYPE_CHECKING:
     from rota.sched.model.on_dead import DeadRun as DeadRun
     from rota.sched.model.policy import Retry as Retry
     from rota.sched.model.submission import Submission as Submission
+    from rota.sched.model.trends import HandlerFigures as HandlerFigures
+    from rota.sched.model.trends import HandlerPeriod as HandlerPeriod
     from rota.sched.store.status import StatusView as StatusView
     from rota.sched.store.views import CauseRow as CauseRow
     from rota.sched.store.views import DayRow as DayRow
@@ -94,6 +96,7 @@ _HOMES = {
     "model.policy": "Retry",
     "model.submission": "Submission",
     "store.status": "StatusView",
+    "model.trends": "HandlerFigures HandlerPeriod",
     "store.views": "CauseRow DayRow JobRow JobView RunRow",
     "timing.schedule": "Schedule When after at cron every",
 }

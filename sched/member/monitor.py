@@ -13,15 +13,17 @@ import errno
 import logging
 import socket
 import threading
+from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.model.metrics import COUNTERS, upper
+from rota.sched.model.trends import DEAD, FAILED
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Collection, Iterator, Mapping
 
     from rota.sched.member.stats import Stats
     from rota.sched.model.states import MemberKind
@@ -43,9 +45,10 @@ _HELP = {
 
 
 class Collector:
-    """Turns the figures of a member into metrics. Labels have few values: kinds, outcomes and problems."""
+    """Turns the figures of a member into metrics. Labels have few values: kinds, outcomes, problems and handlers."""
 
-    def __init__(self, stats: Stats, kind: MemberKind) -> None:
+    def __init__(self, stats: Stats, kind: MemberKind, handlers: Collection[str] = ()) -> None:
+        self._handlers = handlers
         self._stats = stats
         self._kind = kind
 
@@ -81,6 +84,17 @@ class Collector:
         for problem in figures.get("degraded", ()):
             problems.add_metric([self._kind, problem], 1)
         yield problems
+        labels = ["handler"]
+        durations = HistogramMetricFamily("rota_handler_seconds", "Duration of a handler's attempts", labels=labels)
+        failures = CounterMetricFamily("rota_handler_failures", "Failed attempts of a handler", labels=labels)
+        deaths = CounterMetricFamily("rota_handler_deaths", "Failed attempts that left a dead run", labels=labels)
+        for handler, counts in (
+            {name: Counter[int]() for name in self._handlers} | self._stats.trends.totals()
+        ).items():
+            failures.add_metric([handler], counts.pop(FAILED, 0))
+            deaths.add_metric([handler], counts.pop(DEAD, 0))
+            durations.add_metric([handler], *_histogram(counts))
+        yield from (family for family in (durations, failures, deaths) if family.samples)
 
 
 def _from_zero(counted: Mapping[str, Mapping[str, int]], counter: str) -> dict[str, int]:

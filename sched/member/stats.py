@@ -11,6 +11,7 @@ import time
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any, get_args
 
+from rota.sched.member.trends import Trends
 from rota.sched.model.metrics import COUNTERS, HOUR, Lag, Refusal, bucket
 from rota.sched.model.states import OUTCOMES
 
@@ -41,6 +42,8 @@ class Stats:
         """The time for which the event loop has been blocked, in seconds. The heartbeat sets this."""
         self._minutes: defaultdict[int, list[float]] = defaultdict(lambda: [0, 0, 0.0])
         """For each minute (Unix time / 60): ended runs, dead runs, and the longest delay of a start in seconds."""
+        self.trends = Trends()
+        """The figures of each handler and queue. Only workers have any."""
 
     def ended(self, outcome: str, n: int = 1) -> None:
         """Counts attempts by outcome, including those whose run continues (retry, snooze, release)."""
@@ -88,6 +91,7 @@ class Stats:
 
     def rejoin(self) -> None:
         """Starts the counters of a new membership. The row of the old one keeps its counts."""
+        self.trends.rejoin()
         with self._lock:
             self._minutes.clear()
             self._forget_stored()

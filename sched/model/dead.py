@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import KW_ONLY, dataclass, field
-from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
-from rota.sched.model.filters import Selection, by_position, one_line
+from rota.sched.model.causes import cause_of as cause_of  # noqa: PLC0414 - stores import it from here
+from rota.sched.model.filters import Selection, by_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,24 +23,6 @@ PORTION = 500
 ALIVE = "alive again: `rota show` prints the new run, `rota discard` removes the dead one"
 SPARED = "redriven as often as max_redrives allows"
 ELSEWHERE = "taken by another command: see `rota dead`"
-
-
-_TO_ZERO = str.maketrans("123456789", "000000000")
-_WORD = re.compile(r"(?<!\S)\S*0\S*")
-"""Matches words with a digit, such as numbers and ids, once `_TO_ZERO` has replaced the digits."""
-
-
-def cause_of(reason: str) -> str:
-    """The cause of death without numbers and ids: `user 7 is unknown` becomes `user # is unknown`.
-
-    It is one line and never empty, so that it can pass through a form or a shell and still select its runs.
-    """
-    return _cause(reason[:200].translate(_TO_ZERO))
-
-
-@lru_cache(maxsize=10_000)
-def _cause(reason: str) -> str:
-    return one_line(_WORD.sub("#", reason)) or "#"
 
 
 def mentions(text: str, reason: str | None, errors: object) -> bool:

@@ -82,13 +82,14 @@ def percentiles(members: Iterable[Mapping[str, Any]], lag: Lag) -> dict[str, flo
     histogram: Counter[int] = Counter()
     for each in members:
         histogram.update({int(number): n for number, n in each.get("lag", {}).get(lag, {}).items()})
-    return {"p50": _quantile(histogram, 0.5), "p99": _quantile(histogram, 0.99)}
+    return {"p50": quantile(histogram, 0.5), "p99": quantile(histogram, 0.99)}
 
 
-def _quantile(histogram: Counter[int], share: float) -> float | None:
-    seen = 0
+def quantile(histogram: Counter[int], share: float) -> float | None:
+    """Returns the time within which this share of a histogram lies, in seconds. None if it is empty."""
+    seen, wanted = 0, share * histogram.total()
     for number in sorted(histogram):
         seen += histogram[number]
-        if seen >= share * histogram.total():
+        if seen >= wanted:
             return round(upper(number), 6)
     return None

@@ -217,6 +217,17 @@ class Names(Protocol):
 
 
 @runtime_checkable
+class KeptTrends(Protocol):
+    """An optional capability: the store returns what workers have counted for each handler and queue (`rota.sched.model.trends`)."""
+
+    def trends(self, part: str, seconds: float) -> Transaction[tuple[str, list[Mapping[str, Any]]]]:
+        """The store's time, and `stats["trends"]` of each worker that is live or has ended within the last `seconds`.
+
+        The caller needs only the keys `app` and `part`.
+        """
+
+
+@runtime_checkable
 class WorkerLimits(Protocol):
     """An optional capability: the store knows which workers declare a limit. Without it, the last `announce` decides.
 

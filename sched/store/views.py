@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, field
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDict, get_args
 
-from rota.sched.model.dead import cause_of
+from rota.sched.model.causes import EXACT, cause_of, numbered
 from rota.sched.model.filters import Selection, by_position
 from rota.sched.model.held import is_paused
 
@@ -191,14 +191,16 @@ class Filter(Selection):
     limit: int | None = 50
 
 
-def causes(deaths: Iterable[Sequence[Any]]) -> list[Row]:
-    """Groups deaths whose reasons differ only in numbers and ids. The cause of the latest death comes first.
+def causes(deaths: Iterable[Sequence[Any]], *, exact: bool = False) -> list[Row]:
+    """Groups deaths whose reasons differ only in hosts, addresses, paths and ids. The cause of the latest death comes first.
 
     deaths: the queue, handler, reason and time of each.
+    exact: the store selects with `has_cause`, so a cause gets the ending EXACT if it would select the runs of another row.
 
     A redrive can select the runs of a cause with `cause`. `reason` is that of the latest death.
     """
     found: dict[tuple[str, str, str], Row] = {}
+    ambiguous = set()
     for queue, handler, reason, at in sorted(deaths, key=itemgetter(3), reverse=True):
         key = queue, handler, cause_of(reason)
         cause = found.get(key)
@@ -207,6 +209,10 @@ def causes(deaths: Iterable[Sequence[Any]]) -> list[Row]:
             found[key] = cause
         cause["runs"] += 1
         cause["first_at"] = at
+        if exact and (older := numbered(reason)) != key[2]:
+            ambiguous.add(older)
+    for cause in found.values():
+        cause["cause"] += EXACT if cause["cause"] in ambiguous else ""
     return list(found.values())
 
 

@@ -23,7 +23,7 @@ def test_keys_open_filter_pause_and_redrive(fleet):
 
         status = screen()
         assert "jobs    scheduled 2" in status
-        assert "1 to 5 change the view" in status
+        assert "1 to 6 change the view" in status
         assert all(name in screen("2") for name in ("hourly", "daily"))
         found = screen("/", *"hour", "enter")
         assert ("hourly" in found, "daily" in found) == (True, False)

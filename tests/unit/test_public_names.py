@@ -21,6 +21,8 @@ RELEASED = [
     "DeadResult",
     "Each",
     "Edited",
+    "HandlerFigures",
+    "HandlerPeriod",
     "Held",
     "JobRef",
     "JobRow",

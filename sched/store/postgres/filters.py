@@ -6,7 +6,7 @@ from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.filters import Selection, escaped
-from rota.sched.store.postgres.fragments import CAUSE, OF_HANDLER
+from rota.sched.store.postgres.fragments import HAS_CAUSE, OF_HANDLER
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -35,7 +35,7 @@ def conditions(
         "tenant": "tenant = %(tenant)s",
         "job": f"{key} = %(job)s",
         "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
-        "cause": f"{CAUSE} = %(cause)s",
+        "cause": HAS_CAUSE,
         "error": mentions(errors),
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",

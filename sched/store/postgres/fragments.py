@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
+from rota.sched.model import causes
 from rota.sched.model.attempts import Death
 from rota.sched.model.backfill import MARK
 from rota.sched.model.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
@@ -236,9 +237,25 @@ A scan along the index run_claimed then skips the entries of ended runs, which a
 
 _SPACES = r"[\t-\r\u001c-\u0020\u0085\u00a0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000]+"
 """White space as Python sees it. In Postgres, the class of spaces depends on the locale."""
-_WORDS = f"btrim(regexp_replace(left(reason, 200), '{_SPACES}', ' ', 'g'))"
-CAUSE = f"coalesce(nullif(regexp_replace({_WORDS}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
-"""The cause of a dead run, as `rota.sched.model.dead.cause_of` returns it."""
+
+
+def _words(characters: int) -> str:
+    return f"btrim(regexp_replace(left(reason, {characters}), '{_SPACES}', ' ', 'g'))"
+
+
+def _cause() -> str:
+    text = _words(causes.READ)
+    for pattern, replacement in causes.PHRASES:
+        text = f"regexp_replace({text}, '{pattern}', '{replacement}', 'g')"
+    text = f"regexp_replace({text} || ' ', '[^ ]*{causes.VARIES}', '# ', 'g')"
+    return f"coalesce(nullif(rtrim(left({text}, {causes.KEPT})), ''), '#')"
+
+
+CAUSE = _cause()
+"""The cause of a dead run, as `rota.sched.model.causes.cause_of` returns it."""
+_NUMBERED = f"coalesce(nullif(regexp_replace({_words(causes.KEPT)}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
+HAS_CAUSE = f"({_NUMBERED} = %(cause)s or {CAUSE} = replace(%(cause)s, '{causes.EXACT}', ''))"
+"""The condition of the filter `cause`, as `rota.sched.model.causes.has_cause` has it."""
 
 
 def same_run(row: str) -> str:

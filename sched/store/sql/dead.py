@@ -11,7 +11,8 @@ import sqlalchemy as sa
 from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import covered
-from rota.sched.model.dead import cause_of, mentions
+from rota.sched.model.causes import has_cause
+from rota.sched.model.dead import mentions
 from rota.sched.model.filters import RUN_FILTERS, escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
@@ -140,7 +141,7 @@ def passes(row: Any, which: Selection) -> bool:
         and which.tenant in {None, row.tenant}
         and (which.handler is None or split_handler(which.handler)[1] == row.handler)
         and (which.error is None or mentions(which.error, row.reason, json.loads(row.errors or "[]")))
-        and (which.cause is None or which.cause == cause_of(str(row.reason)))
+        and (which.cause is None or has_cause(str(row.reason), which.cause))
         and (not which.args or has_args(storable.loads(row.args), which.args))
     )
 

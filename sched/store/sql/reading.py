@@ -66,7 +66,7 @@ class Reading(Base):
         if kind == "cause":
             dead = yield from self.rows("dead", replace(which, recent=True, limit=RECENT))
             names = ("queue", "handler", "reason", "died_at")
-            return Page(causes(map(itemgetter(*names), dead))[: which.limit])
+            return Page(causes(map(itemgetter(*names), dead), exact=True)[: which.limit])
         if which.day is not None:
             return (yield from self._page(which.day, which.after or ""))
         if which.page is not None:
@@ -171,6 +171,14 @@ class Reading(Base):
         )
         last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
         return Page([_shown("history", row) for row in rows], last)
+
+    @transaction(reads=True)
+    def trends(self, part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
+        """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
+        now, m = (yield from self.now()), t.member.c
+        lived = sa.or_(m.state == "live", m.ended_at >= shifted(now, -seconds))
+        rows = yield Query(sa.select(m.stats).where(m.kind == "worker", lived))
+        return now, [found for (stats,) in rows if part in (found := json.loads(stats).get("trends", {}))]
 
     @transaction(reads=True)
     def status(self) -> Steps[StatusView]:

@@ -101,7 +101,8 @@ _EXPRESSIONS = {
 
 
 _MEMBER = {
-    **{name: f"m.{name}" for name in ("id", "kind", "host", "pid", "version", "state", "lease_s", "stats")},
+    **{name: f"m.{name}" for name in ("id", "kind", "host", "pid", "version", "state", "lease_s")},
+    "stats": "m.stats - 'trends'",
     "started_at": tick("m.started_at"),
     "beat_s": "round(extract(epoch from clock_timestamp() - m.beat_at)::numeric, 3)::float8",
 }
@@ -110,6 +111,10 @@ MEMBERS = """rota.member m
 where m.state = 'live' or m.ended_at >= least(clock_timestamp() - interval '1 hour',
   date_trunc('day', clock_timestamp() at time zone 'utc') at time zone 'utc')
 order by m.id"""
+TRENDS = """
+select (stats -> 'trends') - %(unwanted)s::text[] from rota.member
+where kind = 'worker' and (state = 'live' or ended_at >= clock_timestamp() - make_interval(secs => %(seconds)s))
+"""
 
 
 def _jobs(rest: str) -> str:
@@ -194,6 +199,14 @@ class Reading(Shared):
     @staticmethod
     def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
         return _list(kind, which)
+
+    @transaction()
+    def trends(self, part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
+        """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
+        ((now, _),) = yield Query(NOW)
+        unwanted = [each for each in ("handlers", "delays") if each != part]
+        rows = yield Query(TRENDS, {"unwanted": array(unwanted), "seconds": seconds})
+        return now, [found for (found,) in rows if found]
 
     @transaction(pinned=True)
     def status(self) -> Steps[StatusView]:
@@ -295,7 +308,7 @@ def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
 def _causes(which: Filter) -> Steps[list[Row]]:
     """Groups the latest dead runs by their reasons."""
     rest = f"{latest('dead', which)} where {_tests(LISTS['dead'], which)}"
-    found = causes((yield Query(f"select queue, handler, reason, died_at from {rest}", _values(which))))
+    found = causes((yield Query(f"select queue, handler, reason, died_at from {rest}", _values(which))), exact=True)
     for cause in found[: which.limit]:
         cause["first_at"], cause["last_at"] = rfc3339(cause["first_at"]), rfc3339(cause["last_at"])
     return found[: which.limit]

@@ -32,7 +32,7 @@ class Members(Shared):
     @transaction(single=True, again=True, pinned=True)
     def figures(self) -> Steps[list[Mapping[str, Any]]]:
         """The `stats` of the live members' last heartbeats."""
-        return [stats for (stats,) in (yield Query("select stats from rota.member where state = 'live'"))]
+        return [stats for (stats,) in (yield Query("select stats - 'trends' from rota.member where state = 'live'"))]
 
     @transaction()
     def join(self, new: NewMember) -> Steps[int]:

@@ -1,0 +1,44 @@
+"""Words for the figures of handlers, in the console and in `rota top`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.base.durations import rough_text
+from rota.sched.model.trends import failed_share
+
+if TYPE_CHECKING:
+    from rota.sched.model.trends import HandlerFigures, HandlerPeriod
+
+
+def rate_text(period: HandlerPeriod) -> str:
+    """The attempts in a unit of time that suits their number, such as `12/min`."""
+    rate = period["per_minute"]
+    if not period["attempts"]:
+        return "0"
+    number, unit = (rate / 60, "s") if rate >= 600 else (rate, "min") if rate >= 1 else (rate * 60, "h")
+    return f"{number:,.0f}/{unit}" if number >= 10 else f"{number:.2g}/{unit}"
+
+
+def failed_text(period: HandlerPeriod) -> str:
+    """The share of failed attempts. It is `0%` only if none has failed."""
+    share = 100 * failed_share(period)
+    return "<0.1%" if 0 < share < 0.1 else f"{round(share, 1):g}%"
+
+
+def time_text(seconds: float | None) -> str:
+    """A duration, or a dash if there is none."""
+    return "-" if seconds is None else rough_text(seconds)
+
+
+def changes_text(row: HandlerFigures) -> str:
+    """Says how the last hour differs from the rest of the day."""
+    before, earlier = (
+        row["before"],
+        f"median {time_text(row['before']['p50_s'])}, p95 {time_text(row['before']['p95_s'])}",
+    )
+    words = {
+        "failing": f"fails more (before: {failed_text(before)})" if before["attempts"] else "fails",
+        "slower": f"slower (before: {earlier})",
+    }
+    return ", ".join(words[each] for each in row["changes"])

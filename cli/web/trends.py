@@ -1,0 +1,88 @@
+"""Gathers what the screens Handlers and Queues show: the figures that workers count."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from markupsafe import Markup
+from rota.cli.render.handlers import changes_text, failed_text, rate_text
+from rota.cli.web.charts import Bar, bars
+from rota.cli.web.fields import filled, limit_of
+from rota.cli.web.formats import duration
+from rota.sched.client.trends import minute_of
+from rota.sched.model.filters import RUN_FILTERS
+from rota.sched.model.metrics import HOUR
+from rota.sched.model.trends import OTHERS, failed_share, queue_delays
+from rota.sched.store.protocol import KeptTrends
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rota.cli.web.connections import Desk
+    from rota.sched.model.trends import HandlerFigures
+
+CHARTS = 24
+"""The most queues that get a chart: those with the longest delays."""
+
+
+async def handlers(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
+    """Each handler's last hour beside its last day. Those that have changed come first."""
+    wanted, limit = filled(query, ["handler"]).get("handler"), limit_of(query)
+    found, status = await desk.handler_figures(), await desk.status()
+    rows = [row for row in found if wanted in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
+    return {
+        "command": "rota top",
+        "rows": [_shown(row) for row in rows[:limit]],
+        "changed": sum(bool(row["changes"]) for row in rows),
+        "apps": len({row["app"] for row in found}),
+        "limits": {each["name"]: each for each in status.limits},
+        "ignored": [name for name in filled(query, RUN_FILTERS) if name != "handler"],
+        "rate": rate_text,
+        "failed": failed_text,
+    }
+
+
+def _shown(row: HandlerFigures) -> dict[str, Any]:
+    shares, times = [failed_share(each) for each in row["hours"]], [each["p95_s"] or 0.0 for each in row["hours"]]
+    return {
+        **row,
+        "named": row["handler"] != OTHERS,
+        "change": changes_text(row),
+        "failures": _spark("bad", shares, f"Failed attempts, hour by hour: up to {max(shares):.1%}"),
+        "durations": _spark("good", times, f"p95, hour by hour: up to {duration(max(times))}"),
+    }
+
+
+def _spark(kind: str, values: Sequence[float], label: str) -> Markup:
+    """Draws a chart of the size of a word."""
+    highest = max(values)
+    marks = "".join(
+        f"M{4 * n} 20h3v-{1 + (19 * each / highest if each else 0):.0f}h-3z" for n, each in enumerate(values)
+    )
+    return Markup(
+        '<svg class="{0}" width="96" height="20" role="img" aria-label="{1}"><title>{1}</title>'
+        '<path fill="currentColor" d="{2}"/></svg>'
+    ).format(kind if highest else "", label, marks)
+
+
+async def queues(desk: Desk, _query: Mapping[str, str]) -> dict[str, Any]:
+    """Queues, members and limits, which the status has, and the delays of the last hour."""
+    client, charts = desk.client, []
+    if isinstance(client.store, KeptTrends):
+        now, reports = await client.run(client.store.trends("delays", 60 * HOUR))
+        minute = int(minute_of(now))
+        hours = queue_delays(reports, minute)
+        longest = {queue: max(each or 0.0 for each in hour) for queue, hour in sorted(hours.items())}
+        shown = sorted(sorted(longest, key=longest.__getitem__, reverse=True)[:CHARTS])
+        charts = [(queue, longest[queue], _delays(queue, hours[queue], minute)) for queue in shown]
+    return {"command": "rota status", "delays": charts, "most": CHARTS}
+
+
+def _delays(queue: str, hour: Sequence[float | None], minute: int) -> Markup:
+    times = [f"{datetime.fromtimestamp(60 * at, UTC):%H:%M}" for at in range(minute - HOUR + 1, minute + 1)]
+    late = [
+        Bar(each or 0.0, f"{at} UTC: {'no run started' if each is None else duration(each)}")
+        for at, each in zip(times, hour, strict=True)
+    ]
+    return bars(late, f"the delay of queue {queue} in the last hour, minute by minute", duration)

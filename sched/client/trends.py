@@ -1,0 +1,32 @@
+"""Reads what workers have counted for each handler and queue (`rota.sched.model.trends`)."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import UsageError
+from rota.sched.model.trends import handler_figures
+from rota.sched.store.protocol import KeptTrends
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.client.plans import Plan
+    from rota.sched.model.trends import HandlerFigures
+    from rota.sched.store.protocol import Store
+
+
+def minute_of(now: str) -> float:
+    """The minutes of Unix time."""
+    return datetime.fromisoformat(now).timestamp() / 60
+
+
+def of_handlers(store: Store) -> Plan[list[HandlerFigures]]:
+    """The figures of all handlers that workers have announced or counted."""
+    if not isinstance(store, KeptTrends):
+        raise UsageError("this store does not keep the figures of handlers: read the metrics of the workers")
+    reports: list[Mapping[str, Any]]
+    now, reports = yield store.trends("handlers", 86_400)
+    known = yield store.handlers()
+    return handler_figures(reports, known.values(), minute_of(now))
