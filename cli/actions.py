@@ -62,7 +62,14 @@ ACTIONS: dict[str, Action] = {
         "cancel",
         "Cancel",
         "Runs that have not started end at once. A schedule ends, too.",
-        [Input("running", "Also stop runs that are running", kind="checkbox"), REASON],
+        [
+            Input("running", "Also stop runs that are running", kind="checkbox"),
+            Input("members", "Also cancel the jobs that it needs, and theirs", kind="checkbox"),
+            REASON,
+        ],
+    ),
+    "retry": Action(
+        "retry", "Retry now", "The wait for the next attempt ends. Limits and paused queues still apply.", ()
     ),
     "update": Action(
         "update",
@@ -126,10 +133,14 @@ def runs_of(cause: Mapping[str, Any], filters: Mapping[str, str] | None = None) 
 def command(action: Action, form: Mapping[str, str]) -> list[str]:
     """Returns the words of the command, without `rota`. A field that has not changed since `was:NAME` is left out.
 
+    The command is for `targets`, the ids of several jobs or runs, or else for `id`, or else for what the scope selects.
+
     Raises UsageError if the user has emptied such a field, or if a part of the selection is empty.
     """
     words = action.command.split()
-    for name in () if form.get("id") else action.scope:
+    targets = form.get("targets", "").split() or ([form["id"]] if form.get("id") else [])
+    flags = {each.name for each in action.inputs if each.kind == "checkbox"}
+    for name in () if targets else action.scope:
         check_filled(form.get(name), name)
     for name in (*action.scope, *(each.name for each in action.inputs)):
         value, before = form.get(name, ""), form.get(f"was:{name}", "")
@@ -137,10 +148,10 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
             continue
         if not value.strip():
             default = ", or none for the default" if name in {"tz", "misfire", "overlap"} else ""
-            raise UsageError(f"the field {name} is empty: go back and give a value{default}")
-        words.append(f"--{name}" if name == "running" else f"--{name}={value}")
-    if target := form.get("id"):
-        words += ["--", target] if target.startswith("-") else [target]
+            raise UsageError(f"the field {name} is empty: give a value{default}")
+        words.append(f"--{name}" if name in flags else f"--{name}={value}")
+    if targets:
+        words += ["--", *targets] if any(each.startswith("-") for each in targets) else targets
     elif not any(form.get(name) for name in action.scope if name != "limit"):
         raise UsageError(f"{action.title} what? The request names no job, run or queue")
     return words

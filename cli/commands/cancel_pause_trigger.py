@@ -1,4 +1,4 @@
-"""The commands that change several stored jobs, one after the other: cancel, pause, resume, trigger."""
+"""The commands that change several stored jobs, one after the other: cancel, pause, resume, trigger, retry."""
 
 from __future__ import annotations
 
@@ -233,3 +233,24 @@ def trigger(ids: list[str] | None, store: str | None, reason: str | None) -> Non
             return {"run": str(done.key), "paused": done.paused}, f"runs now{paused}, as {output.run_id(*done.key)}"
 
         _each(ids, one)
+
+
+@command(
+    "rota retry invoice-7",
+    "rota retry 0199c1d2-7b31-7c0e@2026-11-30T02:00:00.000000Z",
+    options={"runs": several("RUN", "Runs as JOB@TIME. A job stands for all its retrying runs."), **STORE},
+)
+def retry(runs: list[str] | None, store: str | None) -> None:
+    """Start retrying or snoozed runs now.
+
+    They spend no extra attempt. They still wait for their limits, and for their queue if that is paused.
+    """
+    if not runs:
+        raise UsageError("give runs or their jobs: `rota runs --state retrying` lists them")
+    with common.client(store) as client:
+
+        def one(target: str) -> tuple[dict[str, Any], str]:
+            keys = client.retry(target)
+            return {"runs": list(map(str, keys))}, f"{count_text(len(keys), 'run is', 'runs are')} due now"
+
+        _each(runs, one)

@@ -1,13 +1,17 @@
-"""Gathers the page that asks before an action."""
+"""Gathers the page that asks before an action, and the same page for a form that had a mistake."""
 
 from __future__ import annotations
 
 import json
+from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from rota.cli.actions import ACTIONS
+from rota.cli.actions import ACTIONS, Action
+from rota.cli.web.run_lists import MOST, selection
+from rota.sched.base.durations import count_text
 from rota.sched.base.errors import UsageError
 from rota.sched.model.held import is_untouched
+from rota.sched.model.needs import is_waiting
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -18,29 +22,67 @@ if TYPE_CHECKING:
     Query = Mapping[str, str]
 
 
-async def ask(desk: Desk, query: Query) -> Context:
-    """The page of an action, which says what will happen. It also has the current values of a job that the user edits."""
+def action_of(query: Query) -> Action:
+    """The action that a request names. Raises UsageError if there is none."""
     action = ACTIONS.get(query.get("do", ""))
     if action is None:
         raise UsageError(f"there is no action {query.get('do')!r}")
-    values: dict[str, Any] = {}
-    if action.command == "update":
-        view = await desk.client.get(query.get("id", ""))
-        row = view.job or next(filter(is_untouched, view.runs), None)
-        if row is None:
-            raise UsageError("this job has ended, so it cannot be changed")
-        schedule = row["schedule"] if isinstance(row.get("schedule"), dict) else {}
-        values = (
-            {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
-            if schedule
-            else {"at": row["scheduled_for"]}
-        )
-        values |= {
-            "queue": row["queue"],
-            "args": json.dumps(row["args"], ensure_ascii=False),
-            "version": row.get("version"),
-        }
-        names = {"cron" if "cron" in schedule else "every", "tz", "misfire", "overlap"} if schedule else {"at"}
-        inputs = [each for each in action.inputs if each.name in names | {"queue", "args", "reason"}]
-        action = action._replace(inputs=inputs)
-    return {"action": action, "values": values}
+    return action
+
+
+async def ask(desk: Desk, query: Query) -> Context:
+    """The page of an action, which says what will happen. It also has the current values of a job that the user edits."""
+    action = action_of(query)
+    if "rows" in query:
+        return await _of_rows(desk, action, query)
+    fields = {name: query[name] for name in ("do", "id", *action.scope) if name in query}
+    names = {each.name for each in action.inputs} - {"members"}
+    if action.command == "cancel" and query.get("id") and (await desk.client.get(query["id"])).needs:
+        names.add("members")
+    if action.command != "update":
+        return _page(action, fields | {each.name: each.value for each in action.inputs if each.name in names})
+    version, values = await _current(desk, query.get("id", ""))
+    before = {f"was:{name}": value for name, value in values.items()}
+    return _page(action, fields | values | before | {"version": version, "reason": ""})
+
+
+async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
+    """The version of a job, and the values that users can edit."""
+    view = await desk.client.get(target)
+    row = view.job or next(filter(is_untouched, view.runs), None)
+    if row is None:
+        raise UsageError("this job has ended, so it cannot be changed")
+    values = {"queue": row["queue"], "args": json.dumps(row["args"], ensure_ascii=False)}
+    if isinstance(schedule := row.get("schedule"), dict) and schedule:
+        known = {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
+        names = ("cron" if "cron" in schedule else "every", "tz", "misfire", "overlap")
+        values |= {name: str(known.get(name, "")) for name in names}
+    elif not is_waiting(row["policy"]):
+        values["at"] = row["scheduled_for"]
+    return str(row.get("version") or ""), values
+
+
+async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
+    """The page for rows of a list. Its form names each of them, so the command changes no other, whatever matches by then."""
+    states, more = await selection(desk, query)
+    fields = {"do": query["do"], "targets": " ".join(states)}
+    fields["counted"] = count_text(len(states), "job" if query["rows"] == "upcoming" else "run")
+    fields["states"] = ", ".join(f"{n:,} {state}" for state, n in Counter(states.values()).most_common())
+    if more:
+        fields["states"] += f". More than {MOST:,} match: repeat this for the others"
+    return _page(action, fields | {each.name: each.value for each in action.inputs if each.name != "members"})
+
+
+def again(form: Query, error: str) -> Context:
+    """The page of a form that had a mistake, with all that the user has typed."""
+    unticked = dict.fromkeys(form.get("boxes", "").split(), "")
+    fields = {name: value for name, value in form.items() if name not in {"token", "back", "boxes"}}
+    return _page(action_of(form), unticked | fields, error)
+
+
+def _page(action: Action, fields: Query, error: str = "") -> Context:
+    """Users see the fields that are inputs of the action. The others are hidden."""
+    inputs = [each._replace(value=fields[each.name]) for each in action.inputs if each.name in fields]
+    hidden = {name: value for name, value in fields.items() if name not in {each.name for each in inputs}}
+    hidden["boxes"] = " ".join(each.name for each in inputs if each.kind == "checkbox")  # browsers omit empty ones
+    return {"action": action._replace(inputs=inputs), "hidden": hidden, "error": error}

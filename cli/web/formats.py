@@ -15,6 +15,7 @@ from rota.sched.base.ids import short
 from rota.sched.client.explain_needs import waits_text
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
+from rota.sched.model.held import is_paused
 from rota.sched.model.needs import is_waiting
 from rota.sched.model.run import seconds_between
 from rota.sched.timing.zones import zone
@@ -111,6 +112,41 @@ def run_id(run: Row) -> str:
     return f"{run['job_id']}@{run['scheduled_for']}"
 
 
+def target(row: Row) -> str:
+    """The id by which a command finds a job or run."""
+    return run_id(row) if "job_id" in row else str(row["id"])
+
+
+def kind(row: Row) -> str:
+    """The state of a run, or the kind of a job, in words that can follow a number."""
+    if "job_id" in row:
+        return state(row)
+    return "with a schedule" if row["schedule"] else "without a schedule"
+
+
+def label(row: Row) -> str:
+    """The name or key of a job or run, or else its short id."""
+    return str(row.get("label") or row.get("name") or short(row.get("job_id") or row["id"]))
+
+
+def holder(run: Row) -> str:
+    """What holds a held run. Empty for other runs."""
+    if is_paused(run):
+        return "its job is paused"
+    if not (waits := run.get("waits")):
+        return ""
+    causes = waits.get("all") or [waits]
+    return "; ".join(
+        each["why"] if each["limit"] in {"overlap", "replaced"} else f"limit {each['limit']}: {each['why']}"
+        for each in causes
+    )
+
+
+def lasted(run: Row, now: str) -> str:
+    """The duration of the last attempt of an ended run, or of a running one so far."""
+    return rough_text(max(0.0, seconds_between(run["begun_at"], now))) if state(run) == "running" else took(run)
+
+
 def as_json(value: Any) -> str:
     """A JSON value on several lines."""
     return json.dumps(value, ensure_ascii=False, indent=2)
@@ -139,7 +175,11 @@ _ALL: dict[str, Callable[..., Any]] = {
     "change": change_text,
     "duration": duration,
     "expression": expression,
+    "holder": holder,
     "job_state": rows.job_state,
+    "kind": kind,
+    "label": label,
+    "lasted": lasted,
     "latest": latest,
     "local": local,
     "member_states": rows.member_states,
@@ -154,6 +194,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "sentence": sentence,
     "short": short,
     "state": state,
+    "target": target,
     "took": took,
     "waiting": lambda job: is_waiting(job["policy"]),
     "waits": waits_text,

@@ -12,10 +12,16 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from rota.sched.base.errors import UsageError
+
 PATIENCE = 5.0
 """The console waits this long for a command, in seconds. Then it shows that the command is still running."""
 KEPT = 200
 """The console remembers this many commands."""
+SHOWN = 20
+"""The most lines of output, and words of a command, that a page shows."""
+_USAGE = 2
+"""The exit code of a command that has refused a value."""
 
 
 @dataclass
@@ -24,15 +30,20 @@ class Work:
 
     words: list[str]
     user: str
+    form: dict[str, str] = field(default_factory=dict)
     started: float = field(default_factory=time.monotonic)
     process: asyncio.subprocess.Process | None = None
     text: str = ""
     failed: bool = False
     done: bool = False
+    mistyped: bool = False
+    """Whether the command has refused a value, so that the user should correct the form."""
 
     @property
     def shown(self) -> str:
         """The command as people would type it."""
+        if len(self.words) > SHOWN:
+            return f"{shlex.join(['rota', *self.words[:5]])} … and {len(self.words) - 5:,} more"
         return shlex.join(["rota", *self.words])
 
     @property
@@ -64,8 +75,14 @@ class Work:
         )
         out, errors = await self.process.communicate()
         lines = (out + errors).decode(errors="replace").strip().splitlines()
-        self.text = "\n".join(line.removeprefix("rota: ") for line in lines[-20:])
-        self.failed = self.process.returncode != 0
+        self.failed, self.mistyped = self.process.returncode != 0, self.process.returncode == _USAGE
+        summary = []
+        if (
+            "counted" in self.form and not self.mistyped
+        ):  # the command prints a line for each job or run that it changes
+            summary = [f"Changed {len(out.splitlines()):,} of {self.form['counted']}."]
+            lines = errors.decode(errors="replace").strip().splitlines()
+        self.text = "\n".join([*summary, *(line.removeprefix("rota: ") for line in lines[-SHOWN:])])
 
     def stop(self) -> None:
         """Stops a long command after its current batch."""
@@ -86,11 +103,18 @@ class Works:
         """Returns a command by its token."""
         return self._works.get(token)
 
-    async def start(self, token: str, words: list[str], user: str) -> Work:
-        """Runs a command once, even if the user sends the page twice. Waits for it for a moment."""
-        if token in self._works:
-            return self._works[token]
-        work = self._works[token] = Work(words, user)
+    async def start(self, token: str, words: list[str], user: str, form: dict[str, str] | None = None) -> Work:
+        """Runs a command once, even if the user sends the page twice. Waits for it for a moment.
+
+        The page runs again if its command has failed, or if the user has changed it since.
+        """
+        if known := self._works.get(token):
+            if known.words == words and not known.failed:
+                return known
+            if not known.done:
+                raise UsageError(f"this page has started `{known.shown}`, which is still running: wait for its end")
+            del self._works[token]
+        work = self._works[token] = Work(words, user, form or {})
         for old in list(self._works)[:-KEPT]:
             del self._works[old]
         task = asyncio.create_task(work.run(self._store))

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.web.fields import filled, keywords, limit_of, searched
-from rota.cli.web.formats import plain
+from rota.cli.web.formats import kind, plain, target
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.states import OUTCOMES, STATES
@@ -21,41 +21,79 @@ if TYPE_CHECKING:
     Context = dict[str, Any]
     Query = Mapping[str, str]
 
+MOST = 10_000
+"""The most rows that one action changes. Their ids have to fit into a form, and into the arguments of a command."""
+
 
 class List(NamedTuple):
-    """A tab of the screen Runs: the client's method that reads it, the command that does, its states and its filters."""
+    """A tab of the screen Runs: the client's method that reads it, the command that does, its states, filters and actions."""
 
     read: Callable[[AsyncClient], Callable[..., Any]]
     command: str
     states: Sequence[str]
     filters: Collection[str]
+    actions: Sequence[str] = ()
 
 
 LISTS = {
-    "live": List(lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS),
+    "live": List(lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS, ("retry", "cancel")),
     "ended": List(
         lambda client: partial(client.runs, history=True),
         "rota runs --history",
         [each for each in OUTCOMES if each != "dead"],
         LIVE_FILTERS,
     ),
-    "dead": List(lambda client: client.dead, "rota dead", (), RUN_FILTERS),
-    "upcoming": List(lambda client: client.jobs, "rota jobs", JOB_STATES, JOB_FILTERS),
+    "dead": List(lambda client: client.dead, "rota dead", (), RUN_FILTERS, ("redrive", "discard")),
+    "upcoming": List(lambda client: client.jobs, "rota jobs", JOB_STATES, JOB_FILTERS, ("cancel",)),
 }
+
+
+def _list(name: str) -> List:
+    if name not in LISTS:
+        raise UsageError(f"list {name!r}: use one of {', '.join(LISTS)}")
+    return LISTS[name]
+
+
+def _search(desk: Desk, of: List, query: Query, limit: int) -> Any:
+    """The rows of a list that match the filters of an address."""
+    state = filled(query, ["state"])
+    if state and state["state"] not in of.states:
+        remedy = f"use one of {', '.join(of.states)}" if of.states else "leave it out for dead runs"
+        raise UsageError(f"state {state['state']!r}: {remedy}")
+    return of.read(desk.client)(recent=True, limit=limit, **state, **keywords(filled(query, of.filters)))
 
 
 async def runs(desk: Desk, query: Query) -> Context:
     """A search for runs."""
     name = query.get("list", "live")
-    if name not in LISTS:
-        raise UsageError(f"list {name!r}: use one of {', '.join(LISTS)}")
-    read, command, states, names = LISTS[name]
-    state = filled(query, ["state"])
-    if state and state["state"] not in states:
-        remedy = f"use one of {', '.join(states)}" if states else "leave it out for dead runs"
-        raise UsageError(f"state {state['state']!r}: {remedy}")
-    found = read(desk.client)(recent=True, limit=limit_of(query), **state, **keywords(filled(query, names)))
+    of, client = _list(name), desk.client
+    found = _search(desk, of, query, limit_of(query))
     rows, since = [row async for row in found], found.searched_since
+    if rows and (described := getattr(client.store, "described", None)):
+        rows = await client.run(described(rows))
     covered = f"the runs that ended since {plain(since)}" if since else f"the latest {RECENT:,}"
-    shown = {"rows": rows, "list": name, "lists": list(LISTS), "states": states, "covered": covered}
-    return shown | searched(command, query, names, "state")
+    shown: Context = {"rows": rows, "list": name, "lists": list(LISTS), "states": of.states, "covered": covered}
+    shown |= {"offered": of.actions, "matching": filled(query, ["state", *of.filters])}
+    return shown | searched(of.command, query, of.filters, "state")
+
+
+async def selection(desk: Desk, query: Query) -> tuple[dict[str, str], bool]:
+    """The state of each job or run that an action is for, by its id, and whether more than MOST match.
+
+    `rows` names the list. With `all`, these are the rows that match its filters now. Otherwise they are the ticked ones, each of
+    which is a field `row:ID` with its state. Raises UsageError if there are none.
+    """
+    of, retry = _list(query["rows"]), query["do"] == "retry"
+    if query["do"] not in of.actions:
+        raise UsageError(f"the list {query['rows']} has no action {query['do']!r}")
+    if "all" in query:
+        narrowed = {**query, "state": query.get("state") or "retrying"} if retry else query
+        found = {target(row): kind(row) async for row in _search(desk, of, narrowed, MOST + 1)}
+    else:
+        found = {name.removeprefix("row:"): state for name, state in query.items() if name.startswith("row:")}
+    if not found:
+        raise UsageError("nothing matches any more" if "all" in query else "no row is selected: go back and tick some")
+    chosen = [(each, state) for each, state in found.items() if state == "retrying" or not retry]
+    if not chosen:
+        raise UsageError("none of these runs waits for a retry: go back and select runs that are retrying")
+    return dict(chosen[:MOST]), len(chosen) > MOST

@@ -22,12 +22,13 @@ import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
 from rota.cli.web.access import Access, Guard, User
-from rota.cli.web.ask import ask
+from rota.cli.web.ask import action_of, again, ask
 from rota.cli.web.connections import Desk
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
+from rota.cli.web.offers import offers
 from rota.cli.web.prefix import Prefix, own_path
-from rota.cli.web.run_actions import Works
+from rota.cli.web.run_actions import Work, Works
 from rota.cli.web.screens import SCREENS
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
 from rota.sched.model.filters import RUN_FILTERS
@@ -129,6 +130,8 @@ async def _screen(request: Request) -> Response:
         if len(request.query_params.getlist(name)) > 1:
             raise UsageError(f"the address has {name} twice, and a screen takes one value: remove the other")
     context = await screen.gather(request.app.state.desk, request.query_params)
+    if "names" in context:
+        context["names"] = await offers(request.app.state.desk, context)
     return await _render(request, screen.template, title=screen.title, **context)
 
 
@@ -157,39 +160,50 @@ async def _healthy(request: Request) -> Response:
 
 
 async def _ask(request: Request) -> Response:
-    context = await ask(request.app.state.desk, request.query_params)
-    return await _render(
-        request,
-        "ask.html",
-        title=context["action"].title,
-        command="",
-        token=secrets.token_hex(8),
-        back=_local(request.query_params.get("back", "")),
-        **context,
-    )
+    query = request.query_params
+    if "again" in query:
+        work = _known(request, query["again"])
+        return await _question(request, again(work.form, work.text), work.form.get("back", ""))
+    return await _question(request, await ask(request.app.state.desk, query), query.get("back", ""))
+
+
+async def _question(request: Request, context: dict[str, Any], back: str, status: int = 200) -> Response:
+    page = {"title": context["action"].title, "command": "", "token": secrets.token_hex(8), "back": _local(back)}
+    return await _render(request, "ask.html", status, **page, **context)
+
+
+def _known(request: Request, token: str) -> Work:
+    work: Work | None = request.app.state.works.get(token)
+    if work is None:
+        raise NotFound("the console does not remember this command any more: look at its effect")
+    return work
 
 
 async def _do(request: Request) -> Response:
     form = await _form(request)
-    action = ACTIONS.get(form.get("do", ""))
-    if action is None:
-        raise UsageError(f"there is no action {form.get('do')!r}")
     token, back = form.get("token") or secrets.token_hex(8), _local(form.get("back", ""))
-    work = await request.app.state.works.start(token, command(action, form), request.scope["user"].name)
+    if "ask" in form:  # the ticked rows of a list, which may be too many for an address
+        return await _question(request, await ask(request.app.state.desk, form | {"do": form["ask"]}), back)
+    action = action_of(form)
+    try:
+        words = command(action, form)
+    except UsageError as error:
+        return await _question(request, again(form, str(error)), back, 400)
+    work = await request.app.state.works.start(token, words, request.scope["user"].name, form)
     return _follow(request, token, back, done=work.done)
 
 
 def _follow(request: Request, token: str, back: str, *, done: bool) -> RedirectResponse:
-    """Leads to the page of a command that is still running, or back with its result."""
+    """Leads to the page of a command that is still running, back with its result, or to its form to correct a value."""
     mark = "&" if "?" in back else "?"
     place = f"{back}{mark}done={token}" if done else f"/work?{urlencode({'token': token, 'back': back})}"
+    if done and _known(request, token).mistyped:
+        place = f"/do?{urlencode({'again': token})}"
     return RedirectResponse(f"{request.scope.get('root_path', '')}{place}", 303)
 
 
 async def _work(request: Request) -> Response:
-    work = request.app.state.works.get(request.query_params.get("token", ""))
-    if work is None:
-        raise NotFound("the console does not remember this command any more: look at its effect")
+    work = _known(request, request.query_params.get("token", ""))
     back = _local(request.query_params.get("back", ""))
     if work.done:
         return _follow(request, request.query_params["token"], back, done=True)

@@ -138,7 +138,7 @@ def _retrying(run: Row, status: StatusView) -> list[Reason]:
         text = f"{run_text(run)} waits, because {error['message']}."
     again = f"The next attempt starts at {time_text(run['retry_at'])}."
     found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]
-    found = found or [Reason("retrying", f"{text} {again}", f"rota show {run_id(run)}")]
+    found = found or [Reason("retrying", f"{text} {again}", f"rota {'show' if due else 'retry'} {run_id(run)}")]
     if run["ready_at"]:
         return [*_in_store(run, status, due=due), *found]
     return [_no_worker(run), *found] if due and unserved(run["queue"], status) else found

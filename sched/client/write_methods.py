@@ -10,6 +10,7 @@ from rota.sched.client.backfill import backfilling
 from rota.sched.client.base import Base, request
 from rota.sched.client.cancel import cancelling
 from rota.sched.client.redrive import discarding, how_to_redrive, redriving, selecting, why_discarded
+from rota.sched.client.retry import retrying
 from rota.sched.client.targets import named
 from rota.sched.handlers.unannotated_args import by_name
 from rota.sched.model import request as requests
@@ -233,6 +234,21 @@ class WriteMethods(Base):
         """
         change = Trigger(self._by(by), reason)
         return (yield from plans.surely(lambda _: self.store.change(named(target), change)))
+
+    @request
+    def retry(self, target: str | JobRef | RunKey) -> Plan[list[RunKey]]:
+        """Ends the wait of a retrying or snoozed run, as `rota retry` does. Returns the runs whose wait has ended.
+
+        The run spends no extra attempt. It still waits for its limits, and for its queue if that is paused.
+
+        Args:
+            target: a run, as `JOB@TIME` or a `RunKey`. A job, in the forms of `get`, stands for all its retrying runs.
+
+        Raises:
+            NotFound: the job or run does not exist.
+            Refused: no such run waits for a retry. The message names the state and the command that helps.
+        """
+        return (yield from retrying(self.store, target if isinstance(target, tuple) else named(target)))
 
     @request
     def backfill(  # noqa: PLR0913 - keywords

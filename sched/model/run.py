@@ -133,6 +133,12 @@ class Run(NamedTuple):
         state = "waiting" if self.state == "held" else self.state
         return self._replace(state=state, dispatch=0, ready_at=max(now, self.retry_at or now), limits=None)
 
+    def hastened(self, now: str) -> Run:
+        """A user ends the wait for a retry. The delayed message is no longer valid, and the run passes its limits again."""
+        return self._replace(
+            dispatch=0, retry_at=min(now, self.retry_at or now), ready_at=min(now, self.ready_at or now)
+        )
+
     def to_dispatch(self) -> Dispatch:
         return Dispatch(self.dispatch, *self.key, self.queue, self.handler[:100], self.tenant and self.tenant[:100])
 

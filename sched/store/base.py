@@ -10,16 +10,27 @@ from rota.sched.base.ids import short
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.needs import is_waiting
 from rota.sched.store.common.changes import Changing, carry_out
+from rota.sched.store.common.describe import describe
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import add_waits, change_limits
 from rota.sched.store.common.pauses import Pausing, change_circuit, resume_keys
 from rota.sched.store.common.waiters import progress
-from rota.sched.store.optional import Declarations, Events, HeldChanges, Needs, Notifications, OnDead, SqlConnections
+from rota.sched.store.optional import (
+    Declarations,
+    EarlyRetries,
+    Events,
+    HeldChanges,
+    KeysOfJobs,
+    Needs,
+    Notifications,
+    OnDead,
+    SqlConnections,
+)
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rota.sched.model.edits import Change
     from rota.sched.model.limits import LimitChange
@@ -33,7 +44,9 @@ class Statements(Changing, Pausing, Protocol):
     """The statements that a store provides for `BaseStore`."""
 
 
-class BaseStore(Notifications, HeldChanges, Declarations, OnDead, Needs, Events, SqlConnections):
+class BaseStore(
+    Notifications, HeldChanges, EarlyRetries, KeysOfJobs, Declarations, OnDead, Needs, Events, SqlConnections
+):
     """The base class of stores. It has none of the optional capabilities."""
 
     @transaction()
@@ -46,6 +59,17 @@ class BaseStore(Notifications, HeldChanges, Declarations, OnDead, Needs, Events,
         """The same as `change`, for `run_on`: the caller's transaction may see an old snapshot, and commits later."""
         txn: Transaction[T] = self.change(target, change)
         return txn
+
+    @transaction()
+    def retry_now(self, job_id: str, begun: Mapping[str, str | None], *, repeated: bool = False) -> Steps[list[str]]:
+        """Ends the wait of retrying runs, as `hasten` does. If the request is `repeated`, its first try may have started them."""
+        ticks = yield from self.hasten(job_id, begun)
+        return list(begun) if repeated else ticks
+
+    @transaction(reads=True)
+    def described(self, rows: Sequence[Row]) -> Steps[list[Row]]:
+        """The rows of a list, with the names or keys of their jobs, and with what holds the held runs."""
+        return (yield from describe(self, rows))
 
     @transaction()
     def limits(self: Statements, change: LimitChange | None = None) -> Steps[list[Row]]:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction(), ctx.write and `connection`, or use an SQL store"
+NO_EARLY_RETRIES = "this store cannot start a retry early: wait for it, or cancel the run and submit its job again"
 
 
 class Notifications(Protocol):
@@ -59,6 +60,26 @@ class HeldChanges(Protocol):
     def inherit(self, job_id: str, ticks: Sequence[str]) -> Steps[None]:
         """Copies the queue, arguments and policy of a locked job to these locked runs."""
         yield from ()
+
+
+class EarlyRetries(Protocol):
+    """`Client.retry`. Without it, a run always waits for the time of its retry."""
+
+    def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+        """Applies `Run.hastened` to retrying runs of a job, wakes a scheduler, and returns their ticks.
+
+        begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
+        """
+        raise UsageError(NO_EARLY_RETRIES)
+
+
+class KeysOfJobs(Protocol):
+    """Keys for the lists of the console. Without them, a list shows the short id of a job that has no name."""
+
+    def keys_of(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
+        """The idempotency keys of these jobs by id, as far as a bounded search finds them."""
+        yield from ()
+        return {}
 
 
 class Declarations(Protocol):

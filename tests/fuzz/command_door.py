@@ -29,6 +29,7 @@ FIRST = {
     "parked drop": ["nobody"],
     "cancel": [MISSING_JOB],
     "trigger": [MISSING_JOB],
+    "retry": [MISSING_JOB],
     "redrive": ["--tenant=nobody"],
     "discard": ["--tenant=nobody"],
     "preview": ["0 2 * * *"],

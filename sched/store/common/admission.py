@@ -101,6 +101,18 @@ def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
             yield from _name_replaced(store, run)
 
 
+def add_causes(store: Admitting, held: list[Row]) -> Steps[None]:
+    """Like `add_waits` for a list of held runs. It reads the limits once, and does not count the runs ahead."""
+    if not held:
+        return
+    texts = [json.dumps(run["limits"], ensure_ascii=False) for run in held]
+    known, now = (yield from limits_of(store, texts)), (yield from store.clock())
+    occupied = yield from store.occupied()
+    for run, limits in zip(held, texts, strict=True):
+        run["waits"] = dict(held_by(known, occupied, HeldGroup(limits, 1, run["due_at"]), now))
+        yield from _name_replaced(store, run)
+
+
 def _name_replaced(store: Admitting, run: Row) -> Steps[None]:
     """Corrects the cause `overlap` of a run whose last gate is that of another job, which it replaces."""
     other = str(run["limits"][-1][0]).removeprefix(JOB)

@@ -38,6 +38,7 @@ from rota.sched.store.conformance.overdue import *
 from rota.sched.store.conformance.overlap import *
 from rota.sched.store.conformance.reading import *
 from rota.sched.store.conformance.replace import *
+from rota.sched.store.conformance.retry_now import *
 from rota.sched.store.conformance.submit import *
 from rota.sched.store.conformance.testbed import *
 from rota.sched.store.conformance.turns import *

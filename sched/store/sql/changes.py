@@ -65,6 +65,13 @@ class Changes(Base):
         busy = sum(run.live for run in after)
         return len(runs) - busy, busy if running else 0, busy
 
+    def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+        runs = yield from self.lock_runs(t.run.c.scheduled_for.in_(list(begun)), job=job_id)
+        runs = [run for run in runs if run.state == "retrying" and run.begun_at == begun[run.scheduled_for]]
+        now = yield from self.now()
+        yield from self.write(run.hastened(now) for run in runs)
+        return [run.scheduled_for for run in runs]
+
     def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
         rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
         if not rows or not (yield from self.allowed(sender, rows[0])):

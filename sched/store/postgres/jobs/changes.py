@@ -61,6 +61,16 @@ select id, %(at)s, part, 'waiting', 0, {JOB_TO_RUN}, %(at)s, %(at)s, %(at)s,
 from rota.job where id = %(id)s
 """
 
+# This waits for a begin, and then leaves its run out. HASTEN reads the clock after that wait, so no claim has passed its `ready_at`.
+LOCK_RETRYING = f"""
+select {tick("scheduled_for")}, {tick("begun_at")} from rota.run
+where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[]) and state = 'retrying' order by scheduled_for for update
+"""
+HASTEN = """
+update rota.run set dispatch = 0, retry_at = least(retry_at, clock_timestamp()), ready_at = least(ready_at, clock_timestamp())
+where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[])
+"""
+
 # Like a submit, this wakes only schedulers that would sleep too long. It also reports late jobs, because claims skipped them
 # while their rows were locked.
 _LATE = "j.next_run_at < clock_timestamp() - interval '1 s'"
@@ -118,6 +128,15 @@ class Changes:
     @staticmethod
     def add_run(job_id: str, at: datetime) -> Steps[None]:
         yield Query(EXTRA, {"id": job_id, "at": at})
+
+    @staticmethod
+    def hasten(job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+        locked = yield Query(LOCK_RETRYING, {"id": job_id, "ticks": list(begun)})
+        ticks = [at for at, begun_at in locked if begun_at == begun[at]]
+        if ticks:
+            yield Query(HASTEN, {"id": job_id, "ticks": ticks})
+            yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")
+        return ticks
 
     @staticmethod
     def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:

@@ -1,0 +1,52 @@
+"""Starts the next attempt of retrying runs now. This is a plan (`sched/client/plans.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.ids import RunKey, short
+from rota.sched.client import plans
+from rota.sched.client.targets import naming
+from rota.sched.store.optional import NO_EARLY_RETRIES
+
+if TYPE_CHECKING:
+    from rota.sched.client.plans import Plan
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.views import JobView
+
+
+def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
+    """Carries out `Client.retry`.
+
+    The request names the attempt that each run has last begun. So if it is sent again after a lost answer, it does not cut short the
+    wait after a later attempt.
+    """
+    retry_now = getattr(store, "retry_now", None)
+    if retry_now is None:
+        raise UsageError(NO_EARLY_RETRIES)
+    job, tick = yield from naming(store, str(target))
+    view: JobView = yield store.show(job, tick, 1)
+    name = f"{short(view.id)}@{tick}" if tick else short(view.id)
+    begun = {run["scheduled_for"]: run["begun_at"] for run in view.runs if run["state"] == "retrying"}
+    if not begun:
+        raise Refused(f"{name} does not wait for a retry: {_instead(view, name, of_run=tick is not None)}")
+    ticks: list[str] = yield from plans.surely(lambda again: retry_now(view.id, begun, repeated=again))
+    if not ticks:
+        raise Refused(f"{name} has started or ended meanwhile: see `rota show {name}`")
+    return [RunKey(view.id, each) for each in sorted(ticks)]
+
+
+def _instead(view: JobView, name: str, *, of_run: bool) -> str:
+    """The state of a job or run that is not retrying, with the command that helps."""
+    if view.runs:
+        return f"it is {view.state}, and `rota explain {name}` says more"
+    if view.dead:
+        return f"it is dead, and `rota redrive {name}` runs it again"
+    if view.job and not (of_run and view.history):
+        job = short(view.id)
+        if view.needs:
+            return f"it waits for other jobs, and `rota explain {job}` says for which"
+        start = f"rota trigger {job}" if view.job["schedule"] else f"rota update {job} --in 0s"
+        return f"its next run has not started, and `{start}` starts a run now"
+    return f"it has ended, and `rota show {name}` says how. Submit the job again to repeat it"
