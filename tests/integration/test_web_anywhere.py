@@ -187,7 +187,7 @@ def test_a_batch_and_the_gaps_of_a_schedule_have_buttons(fleet, console, browser
     assert browser.complaints() == []
 
 
-def test_the_keyboard_is_enough_and_a_refresh_keeps_its_place(fleet, console, browser):
+def test_the_keyboard_is_enough_and_a_refresh_keeps_its_place(fleet, console, browser):  # noqa: PLR0915 - one visit
     driver = browser.driver
 
     def keys(*pressed):
@@ -237,6 +237,28 @@ def test_the_keyboard_is_enough_and_a_refresh_keeps_its_place(fleet, console, br
         keys("by keyboard", Keys.ENTER)
         browser.until("the answer", lambda: "done=" in driver.current_url)
         assert client.get("hourly").state == "paused"
+
+        job = client.submit(call("fail", times=1), retry={"attempts": 2, "base": "1h", "cap": "1h"}).id
+        fleet.until("a retry", lambda: client.get(job).state == "retrying")
+        browser.open(console.url + "/runs?state=retrying")
+        tab_to("tbody input[type=checkbox]")
+        keys(Keys.SPACE)
+        refreshed()
+        assert focused("checked")
+        list_of_runs = driver.current_window_handle
+        driver.switch_to.new_window("tab")
+        try:
+            browser.open(f"{console.url}/job?id={job}")
+            browser.press("Retry now")
+            browser.until("the question", lambda: "/do?" in driver.current_url)
+            browser.press("Retry now")
+            assert client.wait(job, BOUND) == 2
+        finally:
+            driver.close()
+            driver.switch_to.window(list_of_runs)
+        browser.sees("A row that you have selected has left this list.")
+        keys(Keys.SPACE)
+        browser.sees("No run matches.")
     assert browser.complaints() == []
 
 
