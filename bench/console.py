@@ -137,7 +137,8 @@ def measure(statements: Statements, link: HTTPConnection, address: str, requests
         size = len(answer.read())
         assert answer.status == 200, (address, answer.status)
         took.append((time.perf_counter() - begun) * 1000)
-        time.sleep(1.1)  # so that no page uses the status of the one before
+        # The console shares the status for a second, and the figures of handlers for 20 times as long as it took to read them.
+        time.sleep(1.1 + (min(60.0, 20 * took[-1] / 1000) if address == "/handlers" else 0.0))
     read = sum(statements.read().values(), Counted())
     return {
         "p50_ms": round(statistics.median(took[1:]), 1),

@@ -55,6 +55,7 @@ def test_the_figures_outlive_their_workers_and_text_stays_text(place):
         top.refresh()
         _, line, empty, *_ = (each.plain for each in top.lines(140, 9))
         assert (line.split()[:2], "slower (before" in line, empty) == (["charge", "6/h"], True, "")
+        assert "slower" in top.lines(80, 9)[1].plain
     handlers, queues = page(place.url, "/handlers"), page(place.url, "/queues")
     assert handlers.index(">charge<") < handlers.index("slower (before") < handlers.index(">idle<")
     assert "the delay of queue mail" in queues
