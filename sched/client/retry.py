@@ -25,7 +25,7 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     retry_now = getattr(store, "retry_now", None)
     if retry_now is None:
         raise UsageError(NO_EARLY_RETRIES)
-    job, tick = yield from naming(store, str(target))
+    job, tick = yield from naming(store, str(target) if isinstance(target, RunKey) else target)
     view: JobView = yield store.show(job, tick, 1)
     name = f"{short(view.id)}@{tick}" if tick else short(view.id)
     begun = {run["scheduled_for"]: run["begun_at"] for run in view.runs if run["state"] == "retrying"}

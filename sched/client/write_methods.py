@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.ids import RunKey
 from rota.sched.client import plans
 from rota.sched.client.apply import applying
 from rota.sched.client.backfill import backfilling
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
     from datetime import date, datetime
     from typing import Unpack
 
-    from rota.sched.base.ids import RunKey
     from rota.sched.client.apply import Applied
     from rota.sched.client.plans import Plan
     from rota.sched.client.redrive import Progress, Which
@@ -248,7 +248,7 @@ class WriteMethods(Base):
             NotFound: the job or run does not exist.
             Refused: no such run waits for a retry. The message names the state and the command that helps.
         """
-        return (yield from retrying(self.store, target if isinstance(target, tuple) else named(target)))
+        return (yield from retrying(self.store, target if isinstance(target, RunKey) else named(target)))
 
     @request
     def backfill(  # noqa: PLR0913 - keywords
