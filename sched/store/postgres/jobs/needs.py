@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge
+from rota.sched.model.needs import MOST_MEMBERS, UNKNOWN, Edge, Failure, OpenEdge
 from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.fragments import (
     JOB_TO_HISTORY,
@@ -41,8 +41,8 @@ _STATE = f"coalesce((select r.state from rota.run r where r.job_id = e.member li
 """The state of the member of edge `e`. Null if it has ended. It is one statement, because a job moves between the tables."""
 _PAST = "from rota.history h where h.job_id = e.member order by h.ended_at desc limit 1"
 _DEATH = "(select d.reason from rota.dead d where d.job_id = e.member limit 1)"
-_STANDS = """(e.outcome <> 'dead' or (select true from rota.run w where w.job_id = e.waiter limit 1)
-    and (select true from rota.run r where r.job_id = e.member limit 1))"""
+_STANDS = """(e.outcome is not null and (e.outcome <> 'dead' or (select true from rota.run w where w.job_id = e.waiter limit 1)
+    and (select true from rota.run r where r.job_id = e.member limit 1)))"""
 _NOTED = f"case when {_STANDS} then e.outcome end"
 """The outcome on edge `e`. A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again."""
 
@@ -164,10 +164,34 @@ from (
 left join lateral (select * from (select outcome, reason, result {_PAST}) h where e.state is null) h on true
 order by e.place, e.member
 """
+
+# Members that were submitted within 16 ms have neighbouring ids. So one scan of each table finds the states of a whole group, for a
+# fraction of the buffers that a search for each member takes. The scan gives up if it meets too many other jobs.
+# Runs lie in the order of their claims. The `or` leads to a bitmap scan, which reads each of their pages once.
+_IN_RANGE = f"""
+select jsonb_object_agg(id, state order by rank, at) as states from (
+  select job_id as id, outcome as state, 0 as rank, ended_at as at from rota.history where job_id between g.low and g.high
+  union all select job_id, 'dead', 1, null from rota.dead where job_id between g.low and g.high
+  union all select id, case when paused then 'paused' else 'scheduled' end, 2, null from rota.job where id between g.low and g.high
+  union all select job_id, state, 3, null from rota.run where job_id = g.low or job_id > g.low and job_id <= g.high
+  limit {MOST_MEMBERS}) x
+having count(*) < {MOST_MEMBERS}
+"""
+_GROUPS = f"""
+select array_agg(place) as places, array_agg(member) as members, array_agg(outcome) as outcomes, array_agg(noted) as notes,
+  count(*) - count(noted) as open,
+  (min(id) filter (where noted is null))::uuid as low, (max(id) filter (where noted is null))::uuid as high
+from (
+  select place, member, member::text collate "C" as id, outcome, {_NOTED} as noted from rota.need e
+  where e.waiter = %(waiter)s offset 0) e
+group by left(id, 12)
+"""
 STATES = f"""
-select state, count(*)::int, (array_agg(member::text order by place, member) filter (where state <> 'succeeded'))[:%(named)s] from (
-  select e.place, e.member, coalesce({_NOTED}, {_STATE}, (select outcome {_PAST}), e.outcome, '{UNKNOWN}') as state
-  from rota.need e where e.waiter = %(waiter)s offset 0) e
+select state, count(*)::int, (array_agg(member order by place, member))[:%(named)s]::text[] from (
+  select e.place, e.member,
+    coalesce(e.noted, r.states ->> e.member::text, {_STATE}, (select outcome {_PAST}), e.outcome, '{UNKNOWN}') as state
+  from ({_GROUPS}) g left join lateral (select * from ({_IN_RANGE}) r where g.open >= 20 offset 0) r on true
+  cross join lateral unnest(g.places, g.members, g.outcomes, g.notes) e(place, member, outcome, noted) offset 0) e
 group by state
 """
 
@@ -290,7 +314,7 @@ class Edges:
 
     @staticmethod
     def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
-        return {state: (n, ids or []) for state, n, ids in (yield Query(STATES, {"waiter": waiter, "named": named}))}
+        return {state: (n, ids) for state, n, ids in (yield Query(STATES, {"waiter": waiter, "named": named}))}
 
     @staticmethod
     def unchecked(seconds: float, most: int) -> Steps[list[str]]:
