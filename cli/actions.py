@@ -61,7 +61,7 @@ ACTIONS: dict[str, Action] = {
     "cancel": Action(
         "cancel",
         "Cancel",
-        "Runs that have not started end at once. A schedule ends, too.",
+        "Runs that have not started end at once. A schedule ends if you cancel it, and goes on if you cancel one of its runs.",
         [
             Input("running", "Also stop runs that are running", kind="checkbox"),
             Input("members", "Also cancel the jobs that it needs, and theirs", kind="checkbox"),

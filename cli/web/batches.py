@@ -6,14 +6,14 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.web.charts import shares
-from rota.sched.base.errors import NotFound, NotMigrated, UsageError
+from rota.cli.web.labels import of_members
+from rota.sched.base.errors import NotMigrated, UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.client.lists import check_state
 from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common import waiters
 from rota.sched.store.common.submit_needs import check_migrated, keeping_needs
 from rota.sched.store.transaction import Steps, transaction
-from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -45,52 +45,48 @@ async def batch(client: AsyncClient, view: JobView, query: Mapping[str, str]) ->
     check_state(state, MEMBER_STATES)
     states = {each: needs["states"][each] for each in _ORDER if each in needs["states"]}
     label = ", ".join(f"{count:,} {each}" for each, count in states.items())
-    start = _place(view.id, query.get("after", ""))
+    after = query.get("after", "")
+    page = await (_in_state(client, view.id, after, state) if state else _all(client, view.id, after))
+    dead = [BatchMember(member, "dead") for member in needs["dead"]]
     return {
         "members": needs["members"],
         "states": states,
         "bar": shares(states, f"the members: {label}"),
-        "dead": [run for member in needs["dead"] for run in await _death(client, member)],
-        "page": await _page(client, start, state) if state in {None, *states} else Page([], ""),
+        "dead": list((await of_members(client, dead)).values()),
+        "page": page,
+        "rows": await of_members(client, page.members),
     }
 
 
-@transaction(pinned=True, reads=True)
+@transaction(reads=True)
 def _progress(store: waiters.Waiting, job: str) -> Steps[Row]:
     yield from check_migrated(store)
     return (yield from waiters.progress(store, job))
 
 
-async def _death(client: AsyncClient, member: str) -> list[Row]:
-    try:
-        return (await client.get(member)).dead[:1]
-    except NotFound:
-        return []
+def _no_member(after: str) -> UsageError:
+    return UsageError(f"after {after!r} names no member: leave it out to see the first members")
 
 
-def _place(job: str, after: str) -> waiters.Place:
-    """The key after which a page begins. Raises UsageError if the address has an invalid one."""
-    if not after:
-        return (job, *waiters.START[1:])
-    place, _, member = after.partition(":")
-    span = id_range(member)
-    if not (place.isdecimal() and len(place) <= 10 and int(place) <= ADDED and span and span.low == span.high):
-        raise UsageError(f"after {after!r} names no member: leave it out to see the first members")
-    return job, int(place), span.low
+async def _all(client: AsyncClient, job: str, after: str) -> Page:
+    """The members that follow `after`, which is the place and the id of one."""
+    start: waiters.Place = (job, *waiters.START[1:])
+    if after:
+        place, _, member = after.partition(":")
+        span = id_range(member)
+        if not (place.isdecimal() and len(place) <= 10 and int(place) <= ADDED and span and span.low == span.high):
+            raise _no_member(after)
+        start = job, int(place), span.low
+    read = transaction(pinned=True, reads=True)(keeping_needs(client.store).member_rows)
+    rows = await client.run(read(start, SHOWN + 1, results=False))
+    following = "{}:{}".format(*rows[SHOWN - 1]) if len(rows) > SHOWN else ""
+    return Page([BatchMember.stored(*row[1:]) for row in rows[:SHOWN]], following)
 
 
-async def _page(client: AsyncClient, after: waiters.Place, state: str | None) -> Page:
-    """Searches at most RECENT members, so the page of a rare state can be short although another follows."""
-    store, found = keeping_needs(client.store), list[Any]()
-    most = waiters.PAGE if state else SHOWN + 1
-    for _ in range(RECENT // waiters.PAGE):
-        rows = await client.run(transaction(pinned=True, reads=True)(store.member_rows)(after, most, results=False))
-        found += [row for row in rows if state in {None, row[2]}]
-        if len(found) > SHOWN:
-            last = found[SHOWN - 1]
-            break
-        last = rows[-1] if len(rows) == most else None
-        if last is None:
-            break
-        after = (after[0], last[0], last[1])
-    return Page([BatchMember.stored(*row[1:]) for row in found[:SHOWN]], f"{last[0]}:{last[1]}" if last else "")
+async def _in_state(client: AsyncClient, job: str, after: str, state: str) -> Page:
+    """The members in a state, without the first `after` of them."""
+    if after and not (after.isdecimal() and len(after) < 10):
+        raise _no_member(after)
+    start, read = int(after or 0), transaction(reads=True)(keeping_needs(client.store).member_states)
+    count, ids = (await client.run(read(job, start + SHOWN))).get(state, (0, []))
+    return Page([BatchMember(each, state) for each in ids[start:]], str(start + SHOWN) if count > start + SHOWN else "")

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import defaultdict
 from itertools import cycle
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from rota.cli.render.load import forecast
 from rota.cli.web.fields import keywords
+from rota.cli.web.reader import Reader
 from rota.sched.base.errors import RotaError
-from rota.sched.client.client import AsyncClient
 from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
-    from rota.sched.model.trends import HandlerFigures
     from rota.sched.store.protocol import Store
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import Row
+
+T = TypeVar("T")
 
 CONNECTIONS = 3
 FRESH = 1.0
@@ -34,19 +36,19 @@ class Desk:
     """The connections to the store that all screens share."""
 
     def __init__(self, store: Store) -> None:
-        self._clients = [AsyncClient(store, "web", PATIENCE) for _ in range(CONNECTIONS)]
+        self._clients = [Reader(store, "web", PATIENCE) for _ in range(CONNECTIONS)]
         self._turns = cycle(self._clients)
         self._reading = asyncio.Lock()
         self._status: tuple[float, StatusView | RotaError] | None = None
         """The last status or error, with its time."""
-        self._adding = asyncio.Lock()
-        self._figures: tuple[float, list[HandlerFigures]] = (0.0, [])
-        """The figures of the handlers, with the time until which users share them."""
+        self._sharing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._shared: dict[str, tuple[float, object]] = {}
+        """The answers of `shared`, each with the time until which it counts."""
         self._forecasting = asyncio.Lock()
         self._forecasts: dict[str, tuple[float, tuple[Row, list[str]]]] = {}
 
     @property
-    def client(self) -> AsyncClient:
+    def client(self) -> Reader:
         """The next client."""
         return next(self._turns)
 
@@ -63,13 +65,14 @@ class Desk:
                 raise self._status[1]
             return self._status[1]
 
-    async def handler_figures(self) -> list[HandlerFigures]:
-        """The figures of the handlers. The longer it takes to add them up, the longer users share them, up to FORECAST."""
-        async with self._adding:
-            if (began := time.monotonic()) >= self._figures[0]:
-                found = await self.client.handler_figures()
-                self._figures = began + min(FORECAST, max(FRESH, 20 * (time.monotonic() - began))), found
-            return self._figures[1]
+    async def shared(self, name: str, read: Callable[[], Awaitable[T]]) -> T:
+        """An answer that users share for 20 times as long as it takes to read, from FRESH to FORECAST seconds."""
+        async with self._sharing[name]:
+            until, found = self._shared.get(name, (0.0, None))
+            if (began := time.monotonic()) >= until:
+                found = await read()
+                self._shared[name] = began + min(FORECAST, max(FRESH, 20 * (time.monotonic() - began))), found
+            return cast("T", found)
 
     async def forecast(self, filters: Mapping[str, str], jitter: float) -> tuple[Row, list[str]]:
         """The load of the next 24 hours. It changes little within FORECAST seconds."""

@@ -10,9 +10,8 @@ from typing import TYPE_CHECKING, Any
 from cron_descriptor import Options, get_description
 from markupsafe import Markup
 from rota.cli.render import rows
-from rota.sched.base.durations import duration_text, rough_text
+from rota.sched.base.durations import count_text, duration_text, rough_text
 from rota.sched.base.ids import short
-from rota.sched.client.explain_needs import waits_text
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.held import is_paused
@@ -143,13 +142,21 @@ def holder(run: Row) -> str:
 
 
 def lasted(run: Row, now: str) -> str:
-    """The duration of the last attempt of an ended run, or of a running one so far."""
+    """The duration of the last attempt, or of a running one so far."""
+    if state(run) == "retrying" and run["errors"] and run["errors"][-1].get("at", "") >= (run["begun_at"] or now):
+        return rough_text(seconds_between(run["begun_at"], run["errors"][-1]["at"]))
     return rough_text(max(0.0, seconds_between(run["begun_at"], now))) if state(run) == "running" else took(run)
 
 
 def as_json(value: Any) -> str:
     """A JSON value on several lines."""
     return json.dumps(value, ensure_ascii=False, indent=2)
+
+
+def compact(value: Any) -> str:
+    """The beginning of a JSON value, on one line."""
+    text = json.dumps(value, ensure_ascii=False)
+    return text if len(text) <= 500 else f"{text[:500]}…"
 
 
 def percent(part: float) -> str:
@@ -173,6 +180,7 @@ def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:
 _ALL: dict[str, Callable[..., Any]] = {
     "as_json": as_json,
     "change": change_text,
+    "compact": compact,
     "duration": duration,
     "expression": expression,
     "holder": holder,
@@ -182,7 +190,6 @@ _ALL: dict[str, Callable[..., Any]] = {
     "lasted": lasted,
     "latest": latest,
     "local": local,
-    "member_states": rows.member_states,
     "moment": moment,
     "overdue": overdue_text,
     "percent": percent,
@@ -190,6 +197,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "policies": rows.policies,
     "reason": rows.reason,
     "run_id": run_id,
+    "runs": lambda number: count_text(int(number), "run"),
     "schedule": schedule,
     "sentence": sentence,
     "short": short,
@@ -197,7 +205,6 @@ _ALL: dict[str, Callable[..., Any]] = {
     "target": target,
     "took": took,
     "waiting": lambda job: is_waiting(job["policy"]),
-    "waits": waits_text,
 }
 FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 """The filters of the templates."""

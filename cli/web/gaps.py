@@ -14,7 +14,7 @@ from rota.sched.model.declared_schedules import stored_schedule
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rota.sched.client.client import AsyncClient
+    from rota.cli.web.reader import Reader
     from rota.sched.model.backfill import Gap
     from rota.sched.store.views import Row
     from rota.sched.timing.schedule import Schedule
@@ -35,7 +35,7 @@ class Stretch(NamedTuple):
         return {"from": self.gaps[0].scheduled_for, "to": self.gaps[-1].scheduled_for}
 
 
-async def gaps(client: AsyncClient, job: Row | None, now: str) -> dict[str, Any] | None:
+async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | None:
     """None unless the job is a schedule that can be backfilled. It leaves out unknown ticks, because they may have run."""
     if job is None or (schedule := stored_schedule(job["schedule"])) is None:
         return None
@@ -43,7 +43,7 @@ async def gaps(client: AsyncClient, job: Row | None, now: str) -> dict[str, Any]
     end = min(cursor, datetime.fromisoformat(now))
     start = await asyncio.to_thread(_start, schedule, cursor, end)
     try:
-        found = await client.backfill(job["id"], start, end, dry_run=True)
+        found = await client.latest_gaps(job["id"], start, end)
     except (NotFound, Refused, UsageError):  # it has just ended, or the store cannot backfill
         return None
     stretches = [Stretch(list(same)) for why, same in groupby(found.gaps, lambda gap: gap.reason) if why != UNKNOWN]

@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.cli.web.batches import batch
 from rota.cli.web.formats import duration
 from rota.cli.web.gaps import gaps
-from rota.sched.base.errors import NotFound
+from rota.cli.web.labels import described
 from rota.sched.model.backfill import MARK
 from rota.sched.model.run import seconds_between
-from rota.sched.store.views import JobView
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -22,24 +21,18 @@ if TYPE_CHECKING:
 
 async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     """A job, or one of its runs: first why it has not run, then everything else."""
-    target, status = query.get("id", "").strip(), await desk.status()
-    client, same = desk.client, {"target": target, "command": shlex.join(["rota", "show", target])}
-    try:
-        view = await client.get(target)
-    except NotFound as error:
-        try:
-            reasons = await client.explain(target)
-        except NotFound:
-            raise error from None
-        return {"view": JobView(target, None), "reasons": reasons, "runs": [], "batch": None, "gaps": None, **same}
-    found = [(run, timeline(run)) for run in (*view.runs, *view.dead, *view.history)]
+    target, status, client = query.get("id", "").strip(), await desk.status(), desk.client
+    view, reasons = await client.examine(target, status)
+    runs = [*view.runs, *view.dead, *view.history]
     return {
         "view": view,
-        "reasons": await client.explain(target),
-        "runs": found,
+        "named": next(iter(await described(client, [view.job] if view.job else runs[:1])), None),
+        "reasons": reasons,
+        "runs": [(run, timeline(run)) for run in runs],
         "batch": await batch(client, view, query),
         "gaps": None if "@" in target else await gaps(client, view.job, status.now),
-        **same,
+        "target": target,
+        "command": shlex.join(["rota", "show", target]),
     }
 
 

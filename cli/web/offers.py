@@ -1,4 +1,4 @@
-"""The values that the filters of a screen offer. They come from small tables and from the page itself, and never from a scan."""
+"""The values that the filters of a screen offer. They come from small tables, from the latest rows, and from the page itself."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MOST = 500
 
 async def offers(desk: Desk, context: Mapping[str, Any]) -> dict[str, list[str]]:
     """The filters of a screen, each with the values that are known to exist."""
-    status, client = await desk.status(), desk.client
+    status, client, kind = await desk.status(), desk.client, context["kind"]
     known: dict[str, set[str]] = {
         "queue": {queue["name"] for queue in status.queues},
         "handler": set(await client.run(client.store.handlers())),
@@ -23,6 +23,8 @@ async def offers(desk: Desk, context: Mapping[str, Any]) -> dict[str, list[str]]
             each["name"].removeprefix("tenant:") for each in status.limits if each["name"].startswith("tenant:")
         },
     }
+    if tenants := getattr(client.store, "tenants", None):
+        known["tenant"].update(await desk.shared(f"tenants of {kind}", lambda: client.run(tenants(kind, MOST))))
     for name, values in known.items():
-        values.update(row[name] for row in context.get("rows", ()) if isinstance(row, dict) and row.get(name))
+        values.update(row[name] for row in context.get("rows", ()) if row.get(name))
     return {name: sorted(known.get(name, ()))[:MOST] for name in context["names"]}

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.web.fields import filled, keywords, limit_of, searched
 from rota.cli.web.formats import kind, plain, target
+from rota.cli.web.labels import described
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.states import OUTCOMES, STATES
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
     from rota.cli.web.connections import Desk
     from rota.sched.client.client import AsyncClient
+    from rota.sched.store.views import RowKind
 
     Context = dict[str, Any]
     Query = Mapping[str, str]
@@ -26,8 +28,9 @@ MOST = 10_000
 
 
 class List(NamedTuple):
-    """A tab of the screen Runs: the client's method that reads it, the command that does, its states, filters and actions."""
+    """A tab of the screen Runs: its rows, the client's method that reads it, the command that does, its states, filters and actions."""
 
+    kind: RowKind
     read: Callable[[AsyncClient], Callable[..., Any]]
     command: str
     states: Sequence[str]
@@ -36,15 +39,16 @@ class List(NamedTuple):
 
 
 LISTS = {
-    "live": List(lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS, ("retry", "cancel")),
+    "live": List("run", lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS, ("retry", "cancel")),
     "ended": List(
+        "history",
         lambda client: partial(client.runs, history=True),
         "rota runs --history",
         [each for each in OUTCOMES if each != "dead"],
         LIVE_FILTERS,
     ),
-    "dead": List(lambda client: client.dead, "rota dead", (), RUN_FILTERS, ("redrive", "discard")),
-    "upcoming": List(lambda client: client.jobs, "rota jobs", JOB_STATES, JOB_FILTERS, ("cancel",)),
+    "dead": List("dead", lambda client: client.dead, "rota dead", (), RUN_FILTERS, ("redrive", "discard")),
+    "upcoming": List("job", lambda client: client.jobs, "rota jobs", JOB_STATES, JOB_FILTERS, ("cancel",)),
 }
 
 
@@ -69,11 +73,10 @@ async def runs(desk: Desk, query: Query) -> Context:
     of, client = _list(name), desk.client
     found = _search(desk, of, query, limit_of(query))
     rows, since = [row async for row in found], found.searched_since
-    if rows and (described := getattr(client.store, "described", None)):
-        rows = await client.run(described(rows))
+    rows = await described(client, rows)
     covered = f"the runs that ended since {plain(since)}" if since else f"the latest {RECENT:,}"
     shown: Context = {"rows": rows, "list": name, "lists": list(LISTS), "states": of.states, "covered": covered}
-    shown |= {"offered": of.actions, "matching": filled(query, ["state", *of.filters])}
+    shown |= {"kind": of.kind, "offered": of.actions, "matching": filled(query, ["state", *of.filters])}
     return shown | searched(of.command, query, of.filters, "state")
 
 

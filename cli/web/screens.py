@@ -10,6 +10,7 @@ from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.fields import filled, keywords, limit_of, searched
 from rota.cli.web.formats import duration, plain
 from rota.cli.web.job_screen import job
+from rota.cli.web.labels import described
 from rota.cli.web.run_lists import runs
 from rota.cli.web.trends import handlers, queues
 from rota.sched.base.durations import count_text, seconds
@@ -38,7 +39,7 @@ class Screen(NamedTuple):
 async def now(desk: Desk, _: Query) -> Context:
     """The health of the whole system, and the last hour."""
     status = await desk.status()
-    deaths = [run async for run in desk.client.dead(recent=True, limit=5)]
+    deaths = await described(desk.client, [run async for run in desk.client.dead(recent=True, limit=5)])
     ended, slowest = sum(each["ended"] for each in status.hour), max(each["late_s"] for each in status.hour)
     runs = [
         Bar(
@@ -68,7 +69,7 @@ async def schedules(desk: Desk, query: Query) -> Context:
     rows = [row async for row in found]
     past = await desk.client.last_runs([row["id"] for row in rows], STRIP)
     jobs = [(row, _strip(past[row["id"]][::-1])) for row in rows]
-    return {"jobs": jobs, **searched("rota jobs --schedules", query, JOB_FILTERS)}
+    return {"jobs": jobs, "kind": "schedule", **searched("rota jobs --schedules", query, JOB_FILTERS)}
 
 
 def _strip(latest: Sequence[RunRow]) -> Any:
@@ -86,7 +87,7 @@ async def dead(desk: Desk, query: Query) -> Context:
     filters = filled(query, RUN_FILTERS)
     found = desk.client.causes(limit=limit_of(query), **keywords(filters))
     causes = [(row, runs_of(row, filters)) async for row in found]
-    return {"causes": causes, "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
+    return {"causes": causes, "kind": "dead", "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
 
 
 async def load(desk: Desk, query: Query) -> Context:
@@ -104,6 +105,7 @@ async def load(desk: Desk, query: Query) -> Context:
 
     return {
         "load": value,
+        "kind": "schedule",
         "broken": broken,
         "due": chart("per_minute"),
         "spread": chart("per_minute_with_jitter"),

@@ -29,7 +29,7 @@ CHARTS = 24
 async def handlers(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     """Each handler's last hour beside its last day. Those that have changed come first."""
     wanted, limit = filled(query, ["handler"]).get("handler"), limit_of(query)
-    found, status = await desk.handler_figures(), await desk.status()
+    found, status = await desk.shared("handlers", desk.client.figures), await desk.status()
     rows = [row for row in found if wanted in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
     return {
         "command": "rota top",

@@ -90,6 +90,11 @@ def on_connection(connection: object, plan: Plan[T]) -> Plan[T]:
 
 def explaining(store: Store, target: str) -> Plan[list[Reason]]:
     """Explains a job or run. A full id always gets an explanation, even if the store does not know it."""
+    return (yield from examining(store, target))[1]
+
+
+def examining(store: Store, target: str, known: StatusView | None = None) -> Plan[tuple[JobView, list[Reason]]]:
+    """As `explaining`, but also returns the job as it was explained. It reads the status unless that is `known`."""
     job, tick = yield from naming(store, target)
     try:
         view = yield from showing(store, job, tick)
@@ -99,8 +104,8 @@ def explaining(store: Store, target: str) -> Plan[list[Reason]]:
             raise
         view = JobView(span.low, None)
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
-    status = yield from single(store.status())
-    return [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
+    status = known or (yield from single(store.status()))
+    return view, [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
 
 
 def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:

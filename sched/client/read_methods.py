@@ -175,7 +175,7 @@ class ReadMethods(Base):
 
         Handlers that have changed come first. Workers count the figures, so this reads no history.
         """
-        return (yield from trends.of_handlers(self.store))
+        return (yield from trends.counted(self.store))()
 
     @request
     def wait(

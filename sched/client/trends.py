@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
@@ -10,7 +11,7 @@ from rota.sched.model.trends import handler_figures
 from rota.sched.store.protocol import KeptTrends
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from rota.sched.client.plans import Plan
     from rota.sched.model.trends import HandlerFigures
@@ -22,11 +23,11 @@ def minute_of(now: str) -> float:
     return datetime.fromisoformat(now).timestamp() / 60
 
 
-def of_handlers(store: Store) -> Plan[list[HandlerFigures]]:
-    """The figures of all handlers that workers have announced or counted."""
+def counted(store: Store) -> Plan[Callable[[], list[HandlerFigures]]]:
+    """Reads the handlers that workers have announced or counted. Returns the function that adds up their figures."""
     if not isinstance(store, KeptTrends):
         raise UsageError("this store does not keep the figures of handlers: read the metrics of the workers")
     reports: list[Mapping[str, Any]]
     now, reports = yield store.trends("handlers", 86_400)
     known = yield store.handlers()
-    return handler_figures(reports, known.values(), minute_of(now))
+    return partial(handler_figures, reports, known.values(), minute_of(now))

@@ -20,7 +20,7 @@ from rota.sched.store.optional import (
     EarlyRetries,
     Events,
     HeldChanges,
-    KeysOfJobs,
+    ListHints,
     Needs,
     Notifications,
     OnDead,
@@ -45,7 +45,7 @@ class Statements(Changing, Pausing, Protocol):
 
 
 class BaseStore(
-    Notifications, HeldChanges, EarlyRetries, KeysOfJobs, Declarations, OnDead, Needs, Events, SqlConnections
+    Notifications, HeldChanges, EarlyRetries, ListHints, Declarations, OnDead, Needs, Events, SqlConnections
 ):
     """The base class of stores. It has none of the optional capabilities."""
 

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.held import HeldRun
     from rota.sched.store.user_writes import Patience, Write
+    from rota.sched.store.views import RowKind
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
@@ -73,8 +74,14 @@ class EarlyRetries(Protocol):
         raise UsageError(NO_EARLY_RETRIES)
 
 
-class KeysOfJobs(Protocol):
-    """Keys for the lists of the console. Without them, a list shows the short id of a job that has no name."""
+class ListHints(Protocol):
+    """Keys and tenants for the console. Without them, a list shows short ids, and its filter offers only the tenants of its page."""
+
+    @transaction(reads=True)
+    def tenants(self, kind: RowKind, most: int) -> Steps[list[str]]:
+        """Up to `most` tenants that have one of the latest rows of a kind."""
+        yield from ()
+        return []
 
     def keys_of(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
         """The idempotency keys of these jobs by id, as far as a bounded search finds them."""

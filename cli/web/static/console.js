@@ -156,6 +156,12 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
 });
 
+// On a phone, the rows come first: filters that have no value wait behind their title.
+const filters = document.getElementById("filters");
+if (filters && matchMedia("(max-width: 640px)").matches) {
+  filters.open = [...filters.querySelectorAll("input:not([type=hidden]), select")].some((field) => field.value);
+}
+
 showPause();
 label(main);
 if (!main.querySelector(".ask")) {

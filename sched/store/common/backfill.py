@@ -38,8 +38,11 @@ class Backfilling(Protocol):
     """The statements of a store that can backfill. Its claims also have to let live ticks go first (`planning.Beside`)."""
 
     @abstractmethod
-    def recorded(self, job_id: str, first: str, last: str) -> Steps[list[Recorded]]:
-        """The runs of a job from tick `first` to `last`, and the last skipped series that begins earlier, all in one snapshot."""
+    def recorded(self, job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
+        """The runs of a job from tick `first` to `last`, and the last skipped series that begins earlier, all in one snapshot.
+
+        With `glance`, it may leave out the runs that ended before `first`.
+        """
 
     @abstractmethod
     def kept_seconds(self) -> Steps[float | None]:
@@ -79,7 +82,7 @@ def next_batch(store: Statements, how: Backfill) -> Steps[tuple[Backfilled, Back
     if not ticks:
         return batch, None
     texts = [rfc3339(tick) for tick in ticks[:PORTION]]
-    rows = yield from store.recorded(job_id, texts[0], texts[-1])
+    rows = yield from store.recorded(job_id, texts[0], texts[-1], glance=how.dry and how.glance)
     keep, now = (yield from store.kept_seconds()), (yield from store.clock())
     kept_from = "" if keep is None else shifted(rfc3339(now), -keep)[:10]  # stores drop whole days
     batch.gaps, batch.left = rules.find_gaps(texts, rows, job["changes"], kept_from)

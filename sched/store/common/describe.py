@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 def describe(store: Any, rows: Sequence[Row]) -> Steps[list[Row]]:
     """Returns jobs or runs with `label`, the name or key of their job if it is known. Held runs also get `waits`, without `ahead`."""
     ids = sorted({row.get("job_id") or row["id"] for row in rows if not row.get("name")})
-    jobs = (yield from store.rows("job", Filter(jobs=ids, limit=len(ids)))) if ids else []
+    of_runs = sorted({row["job_id"] for row in rows if "job_id" in row})
+    jobs = (yield from store.rows("job", Filter(jobs=of_runs, limit=len(of_runs)))) if of_runs else []
     labels = {job["id"]: job["name"] for job in jobs if job["name"]}
     labels |= yield from store.keys_of([each for each in ids if each not in labels])
     found = [{**row, "label": row.get("name") or labels.get(row.get("job_id") or row["id"])} for row in rows]

@@ -43,7 +43,7 @@ from rota.sched.store.postgres.jobs.notifications import Listening
 from rota.sched.store.postgres.jobs.redrive import DeadRuns
 from rota.sched.store.postgres.jobs.submit import Submits
 from rota.sched.store.postgres.reading.doctor import Doctor
-from rota.sched.store.postgres.reading.keys import Keys
+from rota.sched.store.postgres.reading.hints import Hints
 from rota.sched.store.postgres.reading.lists import Reading
 from rota.sched.store.postgres.upkeep.events import EventOutbox
 from rota.sched.store.postgres.upkeep.housekeeping import Housekeeping
@@ -93,7 +93,7 @@ class PostgresStore(
     EventOutbox,
     Housekeeping,
     Reading,
-    Keys,
+    Hints,
     Doctor,
     BaseStore,
 ):

@@ -29,7 +29,7 @@ class Backfills(Base):
     """The statements for `next_batch`."""
 
     @staticmethod
-    def recorded(job_id: str, first: str, last: str) -> Steps[list[Recorded]]:
+    def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:  # noqa: ARG004 - ticks have an index
         mine = _RECORDED.where(_r.job_id == job_id)
         earlier = mine.where(_r.scheduled_for < first, _r.state == "skipped", _r.reason.contains(SERIES))
         rows = yield Query(earlier.order_by(_r.scheduled_for.desc()).limit(1))  # only the holder of the lock moves it

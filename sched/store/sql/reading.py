@@ -82,6 +82,14 @@ class Reading(Base):
             rows += yield from self.rows(kind, replace(which, job=job))
         return Page(rows)
 
+    @transaction(reads=True)
+    def tenants(self, kind: RowKind, most: int) -> Steps[list[str]]:
+        """Up to `most` tenants that have one of the latest rows of a kind."""
+        column = (t.job if kind in {"job", "schedule"} else t.run).c.tenant
+        tenant = self._latest(kind, Filter()).with_only_columns(column).limit(RECENT).subquery().c.tenant
+        rows = yield Query(sa.select(tenant).distinct().where(tenant.is_not(None)).order_by(tenant).limit(most))
+        return [each for (each,) in rows]
+
     def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]:
         return (yield from self._listed(kind, which)).rows
 

@@ -21,7 +21,7 @@ RECORDED = f"""
 select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
   select scheduled_for, state, null as reason, due_at as at, {BACKFILLED} as backfilled from rota.run where {_WITHIN}
   union all select scheduled_for, 'dead', null, died_at, false from rota.dead where {_WITHIN}
-  union all select scheduled_for, outcome, reason, ended_at, false from rota.history where {_WITHIN}
+  union all select scheduled_for, outcome, reason, ended_at, false from rota.history where {_WITHIN} and ended_at >= %(since)s
   union all (
     select scheduled_for, outcome, reason, ended_at, false from rota.history
     where job_id = %(id)s and ended_at >= %(first)s and scheduled_for < %(first)s and outcome = 'skipped'
@@ -51,8 +51,9 @@ class Backfills:
     """The statements for `next_batch`."""
 
     @staticmethod
-    def recorded(job_id: str, first: str, last: str) -> Steps[list[Recorded]]:
-        return [Recorded(*row) for row in (yield Query(RECORDED, {"id": job_id, "first": first, "last": last}))]
+    def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
+        values = {"id": job_id, "first": first, "last": last, "since": first if glance else "-infinity"}
+        return [Recorded(*row) for row in (yield Query(RECORDED, values))]
 
     @staticmethod
     def kept_seconds() -> Steps[float | None]:
