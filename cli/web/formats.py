@@ -130,7 +130,7 @@ def label(row: Row) -> str:
 
 def holder(run: Row) -> str:
     """What holds a held run. Empty for other runs."""
-    if is_paused(run):
+    if run.get("state") == "held" and is_paused(run):
         return "its job is paused"
     if not (waits := run.get("waits")):
         return ""

@@ -104,7 +104,7 @@ class Backfill(NamedTuple):
     unknown: also run the unknown ticks.
     due_from: the earliest due time of the next run.
     tick_due: whether the schedule had a due tick during the last batch, whose lock may have kept a scheduler from claiming it.
-    glance: a dry run reads only the history since the start of the range. A tick that ended before its time can then be unknown.
+    glance: a dry run reads only the history since the start of the range. After a change of the clock, a tick can then be unknown.
     """
 
     job: str

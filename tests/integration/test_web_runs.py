@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from rota import Client, after
+from rota import Client, after, every
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
 from rota.sched.model.limits import PauseLimit, SetLimit
 
-from tests.integration.test_web import DIED, browser, call, console, open_window
+from tests.integration.test_web import DIED, browser, call, console, console_of, open_window
+from tests.integration.test_web_anywhere import login, window
 
 __all__ = ["browser", "console", "open_window"]
 pytestmark = pytest.mark.xdist_group("browser")
@@ -114,3 +115,66 @@ def test_a_button_changes_the_rows_that_its_page_has_counted(fleet, console, bro
         tick(browser, "members")
         browser.press("Cancel")
         fleet.until("both cancels", lambda: {client.get(each).state for each in (member, waiter)} == {"cancelled"})
+
+
+def test_ticked_rows_are_retried_or_cancelled_and_the_others_stay(fleet, console, browser):
+    with Client.open(fleet.store) as client:
+        ticked, *others = (client.submit(call("fail", times=1), retry=IN_AN_HOUR, tenant=each).id for each in "abbc")
+        hourly, later = (
+            client.submit(call("noop"), every("1h"), name="hourly").id,
+            client.submit(call("noop"), after("1h")).id,
+        )
+        fleet.until("the retries", lambda: fleet.value("select count(*) from rota.run where state = 'retrying'") == 4)
+        browser.open(f"{console.url}/runs")
+        tick(browser, f"row:{ticked}")
+        browser.press("Retry selected")
+        browser.sees("Retry now: 1 run")
+        browser.press("Retry now")
+        browser.sees("Changed 1 of 1 run.")
+        assert client.wait(ticked) == 2
+        browser.open(f"{console.url}/runs?tenant=b")
+        browser.press("Retry all that match")
+        browser.sees("Retry now: 2 runs")
+        client.cancel(others[0])
+        browser.press("Retry now")
+        browser.sees("Changed 1 of 2 runs.")
+        assert "it has ended" in browser.text
+        assert client.wait(others[1]) == 2
+        assert [client.get(each).state for each in others] == ["cancelled", "succeeded", "retrying"]
+        browser.open(f"{console.url}/runs?list=upcoming")
+        tick(browser, f"row:{hourly}")
+        browser.press("Cancel selected")
+        browser.sees("1 with a schedule")
+        browser.press("Cancel")
+        browser.sees("Changed 1 of 1 job.")
+        assert [row["id"] for row in client.jobs()] == [later]
+    assert "does not remember the command" in console.send("/runs?done=other")[1]
+    assert browser.complaints() == []
+
+
+def test_readers_see_the_lists_and_change_no_row(fleet):
+    with Client.open(fleet.store) as client:
+        job = client.submit(call("fail", times=1), retry=IN_AN_HOUR).id
+        (run,) = fleet.until("the retry", lambda: list(client.runs(state="retrying")))
+        dead = fleet.db.execute(DIED, {"job": None, "tenant": None, "age": "1 h", "reason": "no"}).fetchone()[0]
+        with console_of(fleet, ROTA_WEB_PASSWORD="a", ROTA_WEB_READ_PASSWORD="b") as console:
+            for path, shown in (("/runs", job), ("/runs?list=dead", dead), (f"/job?id={job}", job)):
+                page = console.send(path, **login("b"))[1]
+                assert (shown in page, "/do?" in page, 'type="checkbox"' in page) == (True, False, False)
+            for action, target in (("retry", job), ("cancel", job), ("redrive", dead), ("discard", dead)):
+                assert console.send("/do", {"do": action, "targets": target}, **login("b"))[0] == 403
+        assert [each["retry_at"] for each in client.runs()] == [run["retry_at"]]
+        assert client.get(dead).state == "dead"
+
+
+def test_a_phone_shows_the_rows_before_empty_filters(console, browser):
+    def is_shown(path):
+        browser.open(console.url + path)
+        return browser.driver.find_element("name", "tenant").is_displayed()
+
+    assert is_shown("/runs")
+    with window(browser) as change:
+        change(390, "light")
+        assert (is_shown("/runs?tenant=acme"), is_shown("/runs?list=dead")) == (True, False)
+        browser.until("the filters", lambda: browser.driver.find_element("css selector", "summary").click() is None)
+        browser.sees("Tenant")

@@ -427,3 +427,25 @@ def test_the_last_step_reads_the_success_of_a_member_that_was_redriven_after_its
     assert batches.start() == ["last"]
     assert [member.result for member in batches.client.members(last)] == [7]
     assert batches.client.get(last).state == "running"
+
+
+def test_the_counts_of_a_large_batch_are_those_of_its_members(batches: Batches) -> None:
+    house, prefix = batches.house, new_job_id()[:24]
+    jobs = [
+        house.job(id=f"{prefix}{n:012x}", handler=f"h{n}", when=after("1h") if n >= 50 else Once()) for n in range(60)
+    ]
+    house.submit(*jobs)
+    last = batches.submit(*(job.id for job in jobs[::2]))  # other jobs lie between its members
+    batches.start()
+    batches.end("h0 h1")
+    batches.sweep()
+    batches.end("h2 h3")
+    batches.end("h4 h5 h6", "dead", reason="no")
+    batches.client.redrive(jobs[6].id)
+    batches.client.pause(jobs[50].id)
+    batches.client.cancel(jobs[52].id)
+    states = {"succeeded": 2, "dead": 1, "waiting": 1, "running": 21, "paused": 1, "cancelled": 1, "scheduled": 3}
+    needs = house.shown(last).needs
+    assert needs is not None
+    assert (needs["states"], needs["dead"]) == (states, [jobs[4].id])
+    assert sorted(batches.states(last)) == sorted(state for state, n in states.items() for _ in range(n))

@@ -1,0 +1,194 @@
+"""The screens of the console on every store, without a browser, and how much they read of Postgres."""
+
+import asyncio
+import html
+import re
+import time
+
+from rota import AsyncClient, Client, after, every
+from rota.cli.top.panes import Top
+from rota.cli.web.access import Access
+from rota.cli.web.server import console
+from rota.sched.base.ids import short
+from rota.sched.member.settings import Settings
+from rota.sched.member.trends import Trends
+from rota.sched.model.attempts import End
+from rota.sched.model.backfill import Backfill
+from rota.sched.model.job import Call
+from rota.sched.model.names import HandlerRow
+from rota.sched.store.common.backfill import next_batch
+from rota.sched.store.postgres.jobs import needs
+
+from tests.store.stores import POSTGRES, on, on_every_store
+from tests.waiting import until
+
+ODD = "<img src=x>\"'&"
+
+
+def page(url, path, query=""):
+    async def get():
+        web, sent = console(Settings(store=url), Access("127.0.0.1")), []
+
+        async def send(message):
+            sent.append(message.get("body", b"").decode())
+
+        async with web.router.lifespan_context(web):
+            request = {"method": "GET", "path": path, "query_string": query.encode()}
+            await web({"type": "http", "headers": [(b"host", b"localhost")], **request}, None, send)
+        return "".join(sent)
+
+    return asyncio.run(get())
+
+
+def report(ago, seconds):
+    trends = Trends(lambda: time.time() - ago)
+    trends.ran(["charge", ODD] * 6, [seconds, 0.01] * 6)
+    trends.failed(ODD, dead=True)
+    trends.started(["mail", ODD], [seconds, 0.01])
+    return {"trends": {"app": "shop", **trends.packed()}}
+
+
+@on_every_store
+def test_the_figures_outlive_their_workers_and_text_stays_text(place):
+    house, store = place.house, place.store
+    assert "No worker has announced a handler" in page(place.url, "/handlers")
+    house.run(store.announce([HandlerRow("idle", "shop", "mail", {}, {})], ["mail"]))
+    house.run(store.leave(house.join("worker"), report(7200, 0.1)))
+    house.run(store.beat(house.join("worker"), report(0, 3)))
+    house.run(store.beat(house.join("worker"), {"running": 1}))  # of an earlier release
+    with Client.open(place.url) as client:
+        found = [(row["handler"], row["changes"], row["day"]["attempts"]) for row in client.handler_figures()]
+        assert found == [("charge", ["slower"], 12), (ODD, [], 12), ("idle", [], 0)]
+        top = Top(client, place.url, {"handler": "shop.charge"})
+        top.press("6")
+        top.refresh()
+        _, line, empty, *_ = (each.plain for each in top.lines(140, 9))
+        assert (line.split()[:2], "slower (before" in line, empty) == (["charge", "6/h"], True, "")
+        assert "slower" in top.lines(80, 9)[1].plain
+    handlers, queues = page(place.url, "/handlers"), page(place.url, "/queues")
+    assert handlers.index(">charge<") < handlers.index("slower (before") < handlers.index(">idle<")
+    assert "the delay of queue mail" in queues
+    for each in (handlers, queues, page(place.url, "/handlers", "handler=%22%3E%3Cimg+src%3Dx%3E")):
+        assert "<img" not in each
+        assert "&lt;img src=x&gt;" in each
+    assert ">idle<" not in page(place.url, "/handlers", "handler=charge")
+
+
+def send(**args):
+    return Call("send", args, "mail")
+
+
+def begin(house):
+    return house.begin(house.join("worker"), *house.claim(house.join()))
+
+
+def text(source):
+    assert "<img" not in source
+    assert not re.search(r">\s*\?\s*<", source), "a value could not be formatted"
+    return " ".join(html.unescape(re.sub("<[^>]*>", " ", source)).split())
+
+
+@on_every_store
+def test_lists_show_their_rows_and_offer_the_tenants_beyond_their_page(place):
+    house = place.house
+    with Client.open(place.url) as client:
+        for name in ("live", "ended", "dead", "upcoming"):
+            for tenant in (f"{name}-1", f"{name}-2"):
+                client.submit(send(), after("1h" if name == "upcoming" else 0), tenant=tenant)
+        client.submit(send(), every("1h"), name="hourly", tenant="hourly")
+    kinds = {"ended": "succeeded", "dead": "dead"}
+    ends = [(run, kinds.get(run.tenant[:-2])) for run in begin(house)]
+    house.run(house.store.settle([End(run.key, run.fence, kind, reason="no") for run, kind in ends if kind]))
+
+    def offered(path, query):
+        return re.findall(
+            'value="([^"]*)"', page(place.url, path, query).partition('id="known-tenant"')[2].partition("</datalist")[0]
+        )
+
+    for name in ("live", "ended", "dead"):
+        assert offered("/runs", f"list={name}&limit=1") == [f"{name}-1", f"{name}-2"]
+    assert offered("/runs", "list=upcoming&tenant=nobody") == ["hourly", "upcoming-1", "upcoming-2"]
+    assert re.search(r"dead mail dead-1 1 \d.* ago no ", text(page(place.url, "/runs", "list=dead")))
+    for name in ("live", "ended", "upcoming"):
+        assert f"mail {name}-1" in text(page(place.url, "/runs", f"list={name}"))
+    assert offered("/dead", "") == ["dead-1", "dead-2"]
+    assert offered("/schedules", "") == offered("/load", "") == ["hourly"]
+
+
+@on_every_store
+def test_a_batch_names_its_members_in_each_state(place):
+    house = place.house
+    with Client.open(place.url) as client:
+        later = client.submit(send(city="later"), after("1h"))
+        job = client.submit(send(), needs=[later, *(send(city=city) for city in ("Łódź", ODD, "Oslo", "Rome"))]).id
+        runs = {run.key.job_id: run for run in begin(house)}
+        _, done, dead, again, _ = (runs.get(member.job_id) for member in client.members(job))
+    error = '{"type": "OSError", "message": "busy"}'
+    ends = [End(done.key, done.fence, "succeeded"), End(dead.key, dead.fence, "dead", reason=ODD)]
+    house.run(house.store.settle([*ends, End(again.key, again.fence, "retry", error=error, seconds=3600)]))
+    shown = text(page(place.url, "/job", f"id={job}"))
+    rows = [
+        f'send {short(later.id)} {{"city": "later"}} scheduled',
+        '"Łódź"} succeeded',
+        f"}} dead {ODD}",
+        '"Oslo"} retrying OSError: busy',
+    ]
+    assert [each for each in ("1 of 5 have succeeded", '"Rome"} running', *rows) if each not in shown] == []
+    for state, row in zip(("scheduled", "succeeded", "dead", "retrying"), rows, strict=True):
+        shown = text(page(place.url, "/job", f"id={job}&state={state}"))
+        assert [each for each in rows if each in shown] == [row]
+    assert "No member matches" in page(place.url, "/job", f"id={job}&state=held")
+
+    async def retry():
+        async with AsyncClient.open(place.url) as client:
+            return await client.retry(again.key)
+
+    assert asyncio.run(retry()) == [again.key]
+    assert [run.key for run in begin(house)] == [again.key]
+
+
+@on_every_store
+def test_a_schedule_offers_the_backfill_of_its_gaps(place):
+    house = place.house
+    with Client.open(place.url) as client:
+        job, scheduler = client.submit(send(), every("1s"), name="often").id, house.join()
+        run, *_ = until(lambda: house.claim(scheduler), "a tick")
+        client.cancel(f"{job}@{run.scheduled_for}", reason=ODD)
+    shown = page(place.url, "/job", "id=often")
+    assert re.search(f"1 tick was missed .* cancelled: .*{ODD} Backfill", text(shown))
+    (question,) = re.findall(r'href="/do\?(do=backfill[^"]*)"', shown)
+    assert f"from: {run.scheduled_for} to: {run.scheduled_for}" in text(page(place.url, "/do", html.unescape(question)))
+
+
+def buffers(house, statement, values):
+    connection = house.link.connection()
+    (((found,),),) = connection.execute(f"explain (analyze, buffers, format json) {statement}", values).fetchall()
+    return found["Plan"]["Shared Hit Blocks"] + found["Plan"]["Shared Read Blocks"]
+
+
+@on(POSTGRES)
+def test_the_count_of_a_batch_reads_fewer_pages_than_it_has_members(place):
+    house, prefix = place.house, place.house.job().id[:24]
+    jobs = [house.job(id=f"{prefix}{n:012x}") for n in range(1000)]
+    house.submit(*jobs)
+    with Client.open(place.url) as client:
+        job = client.submit(send(), needs=[each.id for each in jobs]).id
+    house.claim(house.join())
+    assert buffers(house, needs.STATES, {"waiter": job, "named": 5}) < 1000
+
+
+@on(POSTGRES)
+def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
+    house = place.house
+    (job,) = house.submit(house.job(when=every("1h")))
+    house.bed.pass_time(3601)
+    (tick,) = (run.scheduled_for for run in house.claim(house.join()))
+    house.cancel(job.id, tick)
+    house.bed.sql("update rota.history set ended_at = scheduled_for - interval '1 ms'")  # the clock was set back
+
+    def reasons(**options):
+        found, _ = house.run(next_batch(place.store, Backfill(job.id, tick, tick, "ann", **options)))
+        return [gap.reason for gap in found.gaps]
+
+    assert reasons(dry=True, glance=True) == ["unknown"]
+    assert reasons(dry=True) == reasons(glance=True) == ["cancelled"]
