@@ -6,10 +6,11 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from markupsafe import Markup
-from rota.cli.render.handlers import changes_text, failed_text, rate_text
+from rota.cli.render.handlers import changes_text, failed_text, rate_text, time_text
 from rota.cli.web.charts import Bar, bars
 from rota.cli.web.fields import filled, limit_of
 from rota.cli.web.formats import duration
+from rota.sched.base.durations import count_text
 from rota.sched.client.trends import minute_of
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.metrics import HOUR
@@ -31,11 +32,18 @@ async def handlers(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     wanted, limit = filled(query, ["handler"]).get("handler"), limit_of(query)
     found, status = await desk.shared("handlers", desk.client.figures), await desk.status()
     rows = [row for row in found if wanted in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
+    apps = len({row["app"] for row in found})
+
+    def name(row: HandlerFigures) -> str:
+        return f"{row['app']}.{row['handler']}" if apps > 1 else row["handler"]
+
     return {
         "command": "rota top",
-        "rows": [_shown(row) for row in rows[:limit]],
+        "rows": [_shown(row) | {"name": name(row)} for row in rows[:limit]],
+        "known": sorted(map(name, found)),
+        "hours": _hours(rows[0], minute_of(status.now)) if wanted and len(rows) == 1 else [],
         "changed": sum(bool(row["changes"]) for row in rows),
-        "apps": len({row["app"] for row in found}),
+        "apps": apps,
         "limits": {each["name"]: each for each in status.limits},
         "ignored": [name for name in filled(query, RUN_FILTERS) if name != "handler"],
         "rate": rate_text,
@@ -52,6 +60,27 @@ def _shown(row: HandlerFigures) -> dict[str, Any]:
         "failures": _spark("bad", shares, f"Failed attempts, hour by hour: up to {max(shares):.1%}"),
         "durations": _spark("good", times, f"p95, hour by hour: up to {duration(max(times))}"),
     }
+
+
+def _hours(row: HandlerFigures, minute: float) -> list[tuple[str, Markup]]:
+    """The charts of one handler, with their captions."""
+    times = [f"{datetime.fromtimestamp(3600 * (minute // HOUR - age), UTC):%H:%M} UTC" for age in range(23, -1, -1)]
+    hours = list(zip(times, row["hours"], strict=True))
+    attempts = [
+        Bar(
+            each["attempts"],
+            f"{at}: {count_text(each['attempts'], 'attempt')}, {each['failed']:,} failed",
+            each["failed"],
+        )
+        for at, each in hours
+    ]
+    medians = [Bar(each["p50_s"] or 0.0, f"{at}: {time_text(each['p50_s'])}") for at, each in hours]
+    slowest = [Bar(each["p95_s"] or 0.0, f"{at}: {time_text(each['p95_s'])}") for at, each in hours]
+    return [
+        ("Attempts in each hour, failed ones in red", bars(attempts, "the attempts, hour by hour")),
+        ("Median duration", bars(medians, "the median duration, hour by hour", duration)),
+        ("p95 of the duration", bars(slowest, "the p95 of the duration, hour by hour", duration)),
+    ]
 
 
 def _spark(kind: str, values: Sequence[float], label: str) -> Markup:

@@ -66,7 +66,7 @@ def _missed(run: Row, job: Row | None) -> Iterator[Reason]:
 
 
 def _skipped(run: Row, view: JobView, job: Row | None) -> Reason:
-    policy, _, why = run["reason"].partition(": ")
+    policy, _, why = (run["reason"] or "").partition(": ")
     at = run["ended_at"]
     other = next((each for each in view.history if each["begun_at"] and each["begun_at"] < at < each["ended_at"]), None)
     more = f" {run_text(other)} ended at {time_text(other['ended_at'])}." if other and policy == "overlap" else ""

@@ -108,7 +108,8 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser):
         client.submit(call("fail", times=9), retry={"attempts": 3, "base": "1h", "cap": "1h"}, key="again")
         fleet.until("a retry", lambda: client.get("again").state == "retrying")
     jobs = [f"/job?id={each}" for each in ("hourly", "batch", "again", name)]
-    paths = dict.fromkeys([*(each for each in ALL if each != "/job"), *SCREENS, *jobs, f"/do?do=update&id={name}"])
+    others = [f"/do?do=update&id={name}", "/do?rows=dead&all=yes&do=redrive", "/handlers?handler=fail"]
+    paths = dict.fromkeys([*(each for each in ALL if each != "/job"), *SCREENS, *jobs, *others])
     try:
         script, missing = axe.script(Path(__file__).parents[2]).read_text(), None
     except Missing as error:

@@ -71,7 +71,9 @@ def test_the_figures_outlive_their_workers_and_text_stays_text(place):
     for each in (handlers, queues, page(place.url, "/handlers", "handler=%22%3E%3Cimg+src%3Dx%3E")):
         assert "<img" not in each
         assert "&lt;img src=x&gt;" in each
-    assert ">idle<" not in page(place.url, "/handlers", "handler=charge")
+    one = page(place.url, "/handlers", "handler=charge")
+    assert (">idle<" in one, '<option value="idle">' in one, "The last 24 hours" in handlers) == (False, True, False)
+    assert len(re.findall(r"<title>\d\d:00 UTC: 6 attempts, 0 failed</title>", one)) == 2
 
 
 def send(**args):

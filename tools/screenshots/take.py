@@ -1,6 +1,6 @@
 """Take the screenshots of the console for the README: `make screenshots`.
 
-A scheduler and a worker run a small app. The past of the schedules and the last hour are made up.
+A scheduler and a worker run a small app. The past of the schedules and the last day's figures are made up.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from urllib.parse import urlencode
 
 from common import ROTA, Bench, end, open_bench
 from rota import Client, after, cron, every
+from rota.sched.member.trends import Trends
 from servers.chromium import open_chromium
 from shop import import_orders, report, send_invoice
 
@@ -24,11 +25,14 @@ SHOTS = {
     "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 590),  # its traceback has a path of this host
     "schedules": ("/schedules", True, 680),
     "dead": ("/dead", True, 480),
+    "runs": ("/runs", False, 720),
+    "handlers": ("/handlers", False, 520),
 }
 """The screens by the names of their files, whether they are dark, and their heights."""
 PAST = """
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, queue, handler, args, attempt, losses, due_at, claimed_at, begun_at)
-select at + interval '2 s', id, at, case when n %% %(rare)s = 3 then 'skipped' else 'succeeded' end, null, queue, handler, args, 1, 0, at, at, at
+select at + interval '2 s', id, at, case when n %% %(rare)s = 3 then 'skipped' else 'succeeded' end,
+  case when n %% %(rare)s = 3 then 'overlap: the previous run was still alive' end, queue, handler, args, 1, 0, at, at, at
 from rota.job, lateral (select n, now() - n * interval '3 min' as at from generate_series(1, 20) n) x where name = %(name)s
 """
 DEAD = """
@@ -53,7 +57,10 @@ def fill(bench: Bench) -> None:
         client.pause("weekly-report", reason="the numbers of last week are wrong")
         client.trigger("import-lyon")
         client.submit_many((send_invoice.call(n), after(n / 20)) for n in range(200, 300) if n % 10 != 7)
-        client.submit(send_invoice.call(17), key="invoice-17")
+        for number, tenant in ((17, "acme"), (27, "globex")):
+            client.submit(send_invoice.call(number), key=f"invoice-{number}", tenant=tenant)
+        for shop in ("oslo", "turin"):
+            client.submit(import_orders.call(shop), key=f"first-import-{shop}", tenant="acme")
     for rare, name in ((40, "nightly-report"), (40, "sales-report"), (7, "import-lyon"), (11, "import-porto")):
         bench.db.execute(PAST, {"rare": rare, "name": name})
     deaths = [
@@ -74,7 +81,23 @@ def fill(bench: Bench) -> None:
         ended = round(900 + 300 * math.sin(ago / 9) + random.uniform(-80, 80)) // (2 if trouble else 1)
         late = random.uniform(9, 30) if trouble else random.uniform(0.05, 1.5)
         hour[str(minute - ago)] = [ended, round(ended / 9) if trouble else 0, late]
-    bench.db.execute(HOUR, [json.dumps({"minutes": hour})])
+    bench.db.execute(HOUR, [json.dumps({"minutes": hour, "trends": {"app": "shop", **day_of_work()}})])
+
+
+def day_of_work() -> dict[str, str]:
+    """Make up what a worker has counted. Since a deploy 50 minutes ago, invoices fail and imports are slow."""
+    now, clock = time.time(), [0.0]
+    trends = Trends(lambda: clock[0])
+    for ago in range(1440, 0, -1):
+        clock[0], deployed = now - 60 * ago, ago <= 50
+        usual = {"send_invoice": (800, 0.3), "import_orders": (2, 95 if deployed else 30), "report": (60, 1.2)}
+        for handler, (runs, seconds) in usual.items():
+            trends.ran([handler] * runs, [seconds * random.lognormvariate(0, 0.4) for _ in range(runs)])
+        for _ in range(random.randrange(60, 100) if deployed else random.randrange(3)):
+            trends.failed("send_invoice", dead=False)
+        late = random.uniform(9, 30) if 18 <= ago <= 26 else random.uniform(0.05, 1.5)
+        trends.started(["mail", "reports"], [late, random.uniform(0.02, 0.2)])
+    return trends.packed(final=True)
 
 
 def main() -> None:
