@@ -67,9 +67,9 @@ class SimulatedScheduler:
                 return found
 
     def _settle_waiters(self) -> bool:
-        """Returns whether a job has stopped waiting for its members."""
+        """Returns whether anything has changed. A note can open the edge of a redriven member again, which needs another sweep."""
         done = _finish(settle_all(keeping_needs(self._store), self._link))
-        return bool(done.released or done.cancelled)
+        return bool(done.released or done.cancelled or done.noted)
 
     def beat(self) -> None:
         """Sends a heartbeat."""

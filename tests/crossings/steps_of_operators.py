@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import timedelta
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from rota import NotFound, Refused, after
+from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit, per_second
 
 from tests.crossings.dice import step
@@ -100,6 +102,16 @@ def revive(world: World, run: Run) -> None:
     world.client.redrive(run.job.id + (run.tick and f"@{run.tick}"))
     run.state = "cancelled" if run.job.replaced else "pending"
     run.due, run.last, run.losses, run.refused = world.now, False, 0, []
+
+
+@step(3, since=300_000)
+def retry_now(world: World, dice: Dice) -> None:
+    """Ends the wait of a retrying run. Its delayed message stays in the broker, and comes all the same."""
+    row = dice.one(sorted(world.client.runs(state="retrying"), key=itemgetter("job_id", "scheduled_for")))
+    run, key = world.model.jobs[row["job_id"]].run(row["scheduled_for"]), RunKey(row["job_id"], row["scheduled_for"])
+    world.say(f"retry {run} now")
+    expect(world.client.retry(key) == [key], f"{run} is retrying, but its wait does not end")
+    run.due = min(run.due, world.now)
 
 
 @step(0.4)

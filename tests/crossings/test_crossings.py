@@ -7,8 +7,8 @@ import pytest
 from tests.crossings.machine import cross
 from tests.crossings.model import Finding
 
-SQLITE = (6, 118, 319, 884, 12260, 13864, 100010)
-POSTGRES = (118, 200000)
+SQLITE = (6, 118, 319, 884, 12260, 13864, 100010, 300013, 300035)
+POSTGRES = (118, 200000, 300033)
 
 
 @pytest.mark.parametrize("seed", SQLITE)

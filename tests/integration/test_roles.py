@@ -36,9 +36,13 @@ def test_a_client_can_submit_and_nothing_else(store_url):
 
 def test_a_reader_can_look_and_not_change(store_url, rota):
     with Client.open(store_url) as client:
-        job = client.submit(send.call(n=1)).id
+        job = client.submit(send.call(n=1), key="invoice-7").id
     for words in ("status",), ("jobs",), ("runs", "--history"), ("dead",), ("show", job):
         assert rota("reader", *words) == 0, words
+    with Client.open(trust.as_role("reader", store_url)) as client:
+        assert client.handler_figures() == []
+        assert [row["label"] for row in client.run(client.store.described(list(client.jobs())))] == ["invoice-7"]
+        assert client.run(client.store.tenants("history", 10)) == []
     assert rota("reader", "cancel", job) == 3
     assert rota("owner", "cancel", job) == 0
 

@@ -170,6 +170,7 @@ async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
         [waiter for each in done for waiter in each.released],
         [waiter for each in done for waiter in each.cancelled],
         [waiter for each in done for waiter in each.locked],
+        sum(each.noted for each in done),
     )
 
 
