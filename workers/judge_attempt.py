@@ -85,6 +85,12 @@ def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:
     return refusal.with_traceback(error.__traceback__)
 
 
+def has_failed(end: End, error: BaseException | None) -> bool:
+    """Whether an attempt counts as a failure of its handler. An error does so even if it has cost the run no attempt."""
+    forgiven = end.kind == "snooze" and not isinstance(error, Snooze | UnknownArgument)
+    return forgiven or end.kind in {"retry", "dead"}
+
+
 def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
     """Defers a run whose arguments this worker does not know, until no worker has accepted them for `unknown_after` seconds.
 

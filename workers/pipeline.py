@@ -43,7 +43,7 @@ from rota.workers import failure_log
 from rota.workers.attempt import Attempt, Bundle, DeliveredRun
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.garbage import Threshold
-from rota.workers.judge_attempt import after_lost_commit, judge
+from rota.workers.judge_attempt import after_lost_commit, has_failed, judge
 from rota.workers.message_upkeep import MessageUpkeep
 from rota.workers.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.write_lanes import WriteLanes
@@ -262,8 +262,8 @@ class Pipeline:
         ]
         self.running.update({(run.key, run.fence): attempt for run, attempt in zip(begun, attempts, strict=True)})
         self.begun.update(attempt.delivered.queue for attempt in attempts)
-        # The others have also waited for a retry, or for their limits.
-        first = [run for run in begun if run.attempt == 1 and not (run.losses or run.limited or run.unknown_at)]
+        # The others have also waited for a retry, for the end of a snooze, or for their limits.
+        first = [run for run in begun if run.attempt == 1 and not (run.returned or run.losses or run.limited)]
         self.stats.observe("schedule", [run.schedule_lag for run in first])
         self.stats.observe("queue", [run.queue_lag for run in first])
         delays = [run.schedule_lag + run.queue_lag for run in first]
@@ -296,7 +296,7 @@ class Pipeline:
     def _pass_on(self, attempt: Attempt, end: End, error: BaseException | None) -> None:
         failure_log.log_attempt(attempt, end)
         attempt.result = None
-        if end.kind in {"retry", "dead"} and not attempt.dropped:
+        if has_failed(end, error) and not attempt.dropped:
             self.stats.trends.failed(attempt.run.handler, dead=end.kind == "dead")
         if end.kind == "dead" and not attempt.dropped:
             attempt.error = error

@@ -248,9 +248,12 @@ def retry(runs: list[str] | None, store: str | None) -> None:
     if not runs:
         raise UsageError("give runs or their jobs: `rota runs --state retrying` lists them")
     with common.client(store) as client:
+        paused = {queue["name"] for queue in client.status().queues if queue["paused"]}
 
         def one(target: str) -> tuple[dict[str, Any], str]:
             keys = client.retry(target)
-            return {"runs": list(map(str, keys))}, f"{count_text(len(keys), 'run is', 'runs are')} due now"
+            closed = sorted(paused & {run["queue"] for run in client.get(target).runs}) if paused else []
+            text = f"{count_text(len(keys), 'run is', 'runs are')} due now"
+            return {"runs": list(map(str, keys))}, f"{text}, but queue {closed[0]} is paused" if closed else text
 
         _each(runs, one)

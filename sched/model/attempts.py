@@ -31,6 +31,7 @@ class Begun(NamedTuple):
     blocked: an earlier attempt blocked the event loop of its worker (`workers/blocked_loop.py`).
     limited: the run has limits, so it waits for a retry in the store, without a slot.
     unknown_at: the run's age in seconds, as text, when a worker first deferred it for an unknown argument. None after any other end.
+    returned: the run has entries in `errors`: it has failed, or was snoozed, handed back or backfilled. So its lags are no delay.
     """
 
     key: RunKey
@@ -50,6 +51,7 @@ class Begun(NamedTuple):
     blocked: bool = False
     limited: bool = False
     unknown_at: str | None = None
+    returned: bool = False
 
 
 class Standing(NamedTuple):

@@ -180,6 +180,7 @@ class Run(NamedTuple):
             any(error.get("type") == "LoopBlocked" for error in errors if isinstance(error, dict)),
             self.limits is not None,
             errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
+            self.errors is not None,
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:

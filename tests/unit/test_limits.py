@@ -10,9 +10,10 @@ from types import SimpleNamespace
 import pytest
 from rota import App, Breaker, Each, Limit, Retry, RetryAfter, UsageError
 from rota.sched.base.durations import rfc3339
+from rota.sched.handlers.exceptions import Snooze, UnknownArgument
 from rota.sched.model.admission import HeldGroup, Slot, plan
 from rota.sched.model.limits import SetLimit, StoredLimit, per_second, rate_text, rules_text
-from rota.workers.judge_attempt import FORGIVEN, judge
+from rota.workers.judge_attempt import FORGIVEN, has_failed, judge
 
 from tests.unit.conftest import a_delivered_attempt
 
@@ -88,6 +89,12 @@ def test_retry_after_can_pause_the_whole_limit():
     assert (end.kind, end.seconds, end.hold) == ("snooze", 90.0, 90.0)
     assert judge(attempt_with(Limit("a")), None, RetryAfter(90), 0.5).hold is None
     assert judge(attempt_with(None), None, RetryAfter(90, limit=True), 0.5).kind == "retry"
+
+
+def test_an_error_that_costs_no_attempt_is_still_a_failure():
+    attempt = attempt_with(Limit("a", breaker=Breaker(on=ConnectionError)))
+    errors = (RetryAfter(90, limit=True), ConnectionError("no"), ValueError("no"), Snooze(90), UnknownArgument("new"))
+    assert [has_failed(judge(attempt, None, error, 0.5), error) for error in errors] == [True] * 3 + [False] * 2
 
 
 def test_only_the_key_of_the_run_is_held():

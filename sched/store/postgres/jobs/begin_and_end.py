@@ -84,7 +84,7 @@ took as (
     extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
     r.policy::text, coalesce(r.checkpoint::text, case when r.lineage is not null then ({_COMMITTED}) end),
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
-    r.limits is not null, r.errors -> -1 ->> 'unknown_at'
+    r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null
 )
 select me.id, took.* from me left join took on true
 """
