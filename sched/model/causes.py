@@ -17,7 +17,8 @@ READ, KEPT = 1_000, 200
 _QUOTES = r"\u0022\u0027"
 PHRASES = (
     (rf"[{_QUOTES}](?:/|[A-Za-z]:\\)[^{_QUOTES}]*[{_QUOTES}]", "0"),  # a quoted path, which can have spaces
-    (rf"([Hh]ost(?: ?name)?|[Ss]erver(?: at| on)?| id| ID) [{_QUOTES}][^ ]*", r"\1 0"),
+    (rf"([Hh]ost(?: ?name)?|[Ss]erver(?: at| on)?|resolve| id| ID) [{_QUOTES}][^ ]*", r"\1 0"),
+    (r"([Cc]onnection to) [^ ]+ (timed out)", r"\1 0 \2"),
     (r"((?:^| )[Hh]ost(?:name)?:) [^ ]+", r"\1 0"),
 )
 """Patterns that span words, each with its replacement. The digit makes the word vary."""
@@ -29,7 +30,7 @@ _MARKS = (
     "[^ ]@[^ ]",
     "localhost",
     "(?:host|hostname|server|address|path|file|id)=",
-    "[a-f]{8}|[A-F]{8}|[a-fA-F]{2}:[a-fA-F]{2}:",  # hexadecimal, by chance without a digit
+    "[a-f]{8}|[A-F]{8}|[a-fA-F]{2}:[a-fA-F]{2}:|[a-f]{4}:[a-f:]",  # hexadecimal, by chance without a digit
     "[a-z]_[a-z]*[A-Z]",  # cus_NffrFeUf
 )
 _DOTTED = r"[^ .]\.(?:[a-z]{2,}|[A-Z]{2,})(?:\.|[^A-Za-z_(. ][^ ]*|\.[^A-Za-z ][^ ]*)?"

@@ -14,6 +14,9 @@ REQUESTS = "HTTPSConnectionPool(host='{0}', port=443): Max retries exceeded with
 ALIKE = [
     ("cannot reach {}: refused", "db.example.com", "db2.example.org", "localhost", "10.0.0.1", "[::1]:5432"),
     ("could not translate host name {} to address", '"alpha"', '"db-primary"', '"db.internal"'),
+    ("Failed to resolve '{}' (Name or service not known)", "alpha", "beta", "a.example.com"),
+    ("'Connection to {} timed out. (connect timeout=5)'", "alpha", "beta", "a.example.com"),
+    ("Connect call failed ('{}', 443, 0, 0)", "dead:beef::cafe", "::1", "fe80::abcd"),
     ("Could not resolve host: {}", "alpha", "beta.example.com"),
     ("no such file: {}", "'/tmp/a'", "'/srv/My Files/a b.csv'", "report.csv", r"C:\data\x", "in/acme", "SCAN.PDF"),
     ("mailbox {} is full", "<ann@example.com>", "<bob@mail>"),
@@ -61,7 +64,8 @@ def test_a_cause_of_an_earlier_release_selects_its_runs(place):
 def test_postgres_and_python_agree(place, seed):
     chance = random.Random(seed)
     parts = [*"     ..//\\\\''\"\"@:_(),=#%-7aAfZéß\u0663🙂\n\t\u00a0\u200b", "host", "Host:", " name", "server", " at"]
-    parts += [" id", "ID ", "com", "COM", "abcd", "FF:", "C:\\", "localhost", "x" * 90, "hostname: "]
+    parts += [" id", "ID ", "com", "COM", "abcd", "FF:", "C:\\", "localhost", "x" * 90, "hostname: ", "resolve"]
+    parts += ["Connection to ", " timed out"]
     reasons = ["".join(chance.choices(parts, k=chance.choice([2, 5, 12, 30, 30, 400]))) for _ in range(1500)]
     with place.engine.connect() as connection:
         found = connection.exec_driver_sql(f"select reason, {CAUSE} from unnest(%s::text[]) reason", (reasons,)).all()
