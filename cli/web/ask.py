@@ -7,9 +7,12 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.actions import ACTIONS, Action
-from rota.cli.web.run_lists import MOST, selection
-from rota.sched.base.durations import count_text
+from rota.cli.web.formats import label
+from rota.cli.web.labels import of_jobs
+from rota.cli.web.run_lists import LISTS, MOST, selection
 from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import id_range
+from rota.sched.model.filters import one_line
 from rota.sched.model.held import is_untouched
 from rota.sched.model.needs import is_waiting
 
@@ -20,6 +23,9 @@ if TYPE_CHECKING:
 
     Context = dict[str, Any]
     Query = Mapping[str, str]
+
+NAMED = 20
+"""The page names the rows of a selection of up to this size."""
 
 
 def action_of(query: Query) -> Action:
@@ -35,7 +41,7 @@ async def ask(desk: Desk, query: Query) -> Context:
     action = action_of(query)
     if "rows" in query:
         return await _of_rows(desk, action, query)
-    fields = {name: query[name] for name in ("do", "id", *action.scope) if name in query}
+    fields = {name: query[name] for name in ("do", "id", "count", *action.scope) if name in query}
     names = {each.name for each in action.inputs} - {"members"}
     if action.command == "cancel" and query.get("id") and (await desk.client.get(query["id"])).needs:
         names.add("members")
@@ -66,11 +72,24 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     """The page for rows of a list. Its form names each of them, so the command changes no other, whatever matches by then."""
     states, more = await selection(desk, query)
     fields = {"do": query["do"], "targets": " ".join(states)}
-    fields["counted"] = count_text(len(states), "job" if query["rows"] == "upcoming" else "run")
+    noun = "job" if query["rows"] == "upcoming" else "run"
+    fields["counted"] = f"{len(states):,} {noun}{'s' * (len(states) != 1)}"
+    if len(states) <= NAMED:
+        rows = await of_jobs(desk.client, {LISTS[query["rows"]].kind: [_job(each) for each in states]})
+        named = (rows.get(_job(each)) for each in states)
+        fields["names"] = "\n".join(one_line(f"{row['handler']} {label(row)}") for row in named if row)
     fields["states"] = ", ".join(f"{n:,} {state}" for state, n in Counter(states.values()).most_common())
     if more:
         fields["states"] += f". More than {MOST:,} match: repeat this for the others"
     return _page(action, fields | {each.name: each.value for each in action.inputs if each.name != "members"})
+
+
+def _job(target: str) -> str:
+    """The full id in the name of a ticked row."""
+    span = id_range(target.partition("@")[0])
+    if span is None or span.low != span.high:
+        raise UsageError(f"{target!r} is not a row of a list: go back and tick the rows again")
+    return span.low
 
 
 def again(form: Query, error: str) -> Context:

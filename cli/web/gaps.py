@@ -7,8 +7,9 @@ from datetime import datetime, timedelta
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound, Refused, UsageError
-from rota.sched.model.backfill import PORTION, UNKNOWN, passed_ticks
+from rota.sched.model.backfill import PORTION, UNKNOWN, passed_ticks, times_since
 from rota.sched.model.declared_schedules import stored_schedule
 
 if TYPE_CHECKING:
@@ -50,8 +51,10 @@ async def gaps(client: Reader, job: Row | None, now: str) -> dict[str, Any] | No
     known = [
         Stretch(list(same)) for unknown, same in groupby(found.gaps, lambda gap: gap.reason == UNKNOWN) if not unknown
     ]
+    retimed = times_since(job["changes"])
     return {
-        "since": start.isoformat(),
+        "since": max(rfc3339(start), retimed),
+        "retimed": retimed > rfc3339(start),
         "missed": sum(len(each.gaps) for each in stretches),
         "stretches": stretches[::-1][:SHOWN],
         "earlier": max(len(stretches) - SHOWN, 0),

@@ -60,7 +60,12 @@ def timeline(run: Row) -> list[tuple[Moment, str]]:
             found.append(Moment(error["at"], f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
     if run["begun_at"]:
         where = f" on worker {owner}" if owner else ""
-        found.append(Moment(run["begun_at"], f"attempt {attempt} began{where}"))
+        which = (
+            "the latest attempt"
+            if not attempt or run.get("state") in {"waiting", "held", "retrying"}
+            else f"attempt {attempt}"
+        )
+        found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snooze gives its number back
     if run.get("retry_at"):
         found.append(Moment(run["retry_at"], "the next attempt starts"))
     if end := run.get("ended_at") or run.get("died_at"):

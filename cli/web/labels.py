@@ -9,7 +9,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.views import JOB_STATES, Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rota.sched.client.client import AsyncClient
     from rota.sched.model.needs import BatchMember
@@ -29,6 +29,11 @@ async def of_members(client: AsyncClient, members: Sequence[BatchMember]) -> dic
     ids: defaultdict[RowKind, list[str]] = defaultdict(list)
     for member in members:
         ids[_KINDS.get(member.state, "history")].append(member.job_id)
+    return await of_jobs(client, ids)
+
+
+async def of_jobs(client: AsyncClient, ids: Mapping[RowKind, Sequence[str]]) -> dict[str, Row]:
+    """One described row for each of these jobs that has one of its kind, by the job's id."""
     rows: list[Row] = []
     for kind, jobs in ids.items():
         rows += (await client.run(client.store.find(kind, Filter(jobs=jobs, limit=1)))).rows

@@ -16,6 +16,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
+from rota.sched.model.run import entry
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.postgres.jobs import needs
 
@@ -160,6 +161,9 @@ def test_a_schedule_offers_the_backfill_of_its_gaps(place):
     assert re.search(f"1 tick was missed .* cancelled: .*{ODD} Backfill", text(shown))
     (question,) = re.findall(r'href="/do\?(do=backfill[^"]*)"', shown)
     assert f"from: {run.scheduled_for} to: {run.scheduled_for}" in text(page(place.url, "/do", html.unescape(question)))
+    with Client.open(place.url) as client:
+        client.update("often", every("1h"))
+    assert "when the schedule got its present times. Earlier ticks are unknown" in page(place.url, "/job", "id=often")
 
 
 def buffers(house, statement, values):
@@ -194,3 +198,26 @@ def test_only_a_glance_at_the_gaps_leaves_earlier_history_unread(place):
 
     assert reasons(dry=True, glance=True) == ["unknown"]
     assert reasons(dry=True) == reasons(glance=True) == ["cancelled"]
+
+
+@on_every_store
+def test_a_run_that_has_begun_before_is_marked_as_returned(place):
+    house = place.house
+    house.submit(house.job(), house.job())
+    first = begin(house)
+    assert [run.returned for run in first] == [False, False]
+    ends = [
+        End(run.key, run.fence, kind, error=entry(1, kind, "later"), redispatch=True)
+        for run, kind in zip(first, ("snooze", "release"), strict=True)
+    ]
+    house.run(house.store.settle(ends))
+    assert [(run.attempt, run.returned) for run in begin(house)] == [(1, True)] * 2
+
+
+@on_every_store
+def test_the_question_names_the_ticked_rows(place):
+    with Client.open(place.url) as client:
+        hourly, other = (client.submit(send(), every("1h"), name=name).id for name in ("hourly", "other"))
+    question = text(page(place.url, "/do", f"do=cancel&rows=upcoming&row:{hourly}=scheduled"))
+    assert ("Cancel 1 job" in question, "send hourly" in question, "send other" in question) == (True, True, False)
+    assert "is not a row of a list" in page(place.url, "/do", f"do=cancel&rows=upcoming&row:{other[:8]}=scheduled")
