@@ -21,10 +21,10 @@ from shop import import_orders, report, send_invoice
 
 ROOT = Path(__file__).resolve().parents[2]
 SHOTS = {
-    "now": ("/", False, 720),
-    "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 590),  # its traceback has a path of this host
+    "now": ("/", False, 710),
+    "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 612),  # its traceback has a path of this host
     "schedules": ("/schedules", True, 680),
-    "dead": ("/dead", True, 480),
+    "dead": ("/dead", True, 530),
     "runs": ("/runs", False, 720),
     "handlers": ("/handlers", False, 520),
 }
