@@ -122,7 +122,7 @@ def addresses(job: str) -> dict[str, str]:
         "one job": f"/job?{urlencode({'id': job})}",
         "a schedule's gaps": "/job?id=minutely",
         "a batch": "/job?id=batch",
-        "a batch's dead members": "/job?id=batch&state=dead",
+        "a batch's dead members": "/members?id=batch&state=dead",
     }
 
 

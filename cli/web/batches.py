@@ -1,25 +1,30 @@
-"""Gathers the progress and the members of a batch, for the page of its last step."""
+"""Gathers the progress and the members of a batch."""
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.web.charts import shares
-from rota.cli.web.labels import of_members
-from rota.sched.base.errors import NotMigrated, UsageError
-from rota.sched.base.ids import id_range
+from rota.cli.web.labels import of_jobs, of_members
+from rota.sched.base.errors import NotFound, NotMigrated, UsageError
+from rota.sched.base.ids import check_target, id_range, short
 from rota.sched.client.lists import check_state
 from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common import waiters
+from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.submit_needs import check_migrated, keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rota.cli.web.connections import Desk
     from rota.sched.client.client import AsyncClient
-    from rota.sched.store.views import JobView, Row
+    from rota.sched.store.views import JobView
+
+    Counted = Mapping[str, tuple[int, list[str]]]
 
 SHOWN = 50
 """The most members on a page."""
@@ -33,35 +38,62 @@ class Page(NamedTuple):
     after: str
 
 
-async def batch(client: AsyncClient, view: JobView, query: Mapping[str, str]) -> dict[str, Any] | None:
-    """None unless the job has members. They outlast its wait, so a job that runs or has ended shows them, too."""
-    needs = view.needs
-    if needs is None and view.job is None:
+async def batch(client: AsyncClient, view: JobView) -> dict[str, Any] | None:
+    """The first members, for the page of a job. None if it has none. They outlast its wait, so an ended job shows them, too."""
+    counts, dead = (view.needs["states"], view.needs["dead"]) if view.needs else ({}, [])
+    if view.job is None:
         with suppress(NotMigrated, UsageError):  # this store keeps no members
-            needs = await client.run(_progress(keeping_needs(client.store), view.id))
-    if not needs or not needs["members"]:
-        return None
-    state = query.get("state") or None
+            _, found = await client.run(_count(keeping_needs(client.store), view.id, waiters.NAMED))
+            counts, dead = _split(found)
+    return await _shown(client, view.id, counts, dead, await _all(client, view.id, "")) if counts else None
+
+
+async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
+    """The members in one state, or a later page of all. With a state, `after` is the number of members to leave out."""
+    client, state, after = desk.client, query.get("state") or None, query.get("after", "")
     check_state(state, MEMBER_STATES)
-    states = {each: needs["states"][each] for each in _ORDER if each in needs["states"]}
-    label = ", ".join(f"{count:,} {each}" for each, count in states.items())
-    after = query.get("after", "")
-    page = await (_in_state(client, view.id, after, state) if state else _all(client, view.id, after))
-    dead = [BatchMember(member, "dead") for member in needs["dead"]]
-    return {
-        "members": needs["members"],
-        "states": states,
-        "bar": shares(states, f"the members: {label}"),
-        "dead": list((await of_members(client, dead)).values()),
-        "page": page,
-        "rows": await of_members(client, page.members),
-    }
+    if state and after and not (after.isdecimal() and len(after) < 10):
+        raise _no_member(after)
+    start = int(after) if state and after else 0
+    job, found = await client.run(_count(keeping_needs(client.store), query.get("id", ""), start + SHOWN))
+    if not found:
+        raise NotFound(f"job {short(job)} has no members")
+    if state:
+        count, ids = found.get(state, (0, []))
+        page = Page([BatchMember(each, state) for each in ids[start:]], str(start + SHOWN) * (count > start + SHOWN))
+    else:
+        page = await _all(client, job, after)
+    command = shlex.join(["rota", "members", short(job), *[f"--state={state}"] * bool(state)])
+    return {"batch": await _shown(client, job, *_split(found), page), "command": command}
 
 
 @transaction(reads=True)
-def _progress(store: waiters.Waiting, job: str) -> Steps[Row]:
+def _count(store: waiters.Waiting, target: str, named: int) -> Steps[tuple[str, Counted]]:
+    check_target(target)
     yield from check_migrated(store)
-    return (yield from waiters.progress(store, job))
+    job = yield from find_job(store, target)
+    return job, (yield from store.member_states(job, named))
+
+
+def _split(found: Counted) -> tuple[dict[str, int], list[str]]:
+    """The number of members in each state, and the first dead ones."""
+    return {state: count for state, (count, _) in found.items()}, found.get("dead", (0, []))[1][: waiters.NAMED]
+
+
+async def _shown(
+    client: AsyncClient, job: str, counts: Mapping[str, int], dead: list[str], page: Page
+) -> dict[str, Any]:
+    states = {each: counts[each] for each in _ORDER if each in counts}
+    label = ", ".join(f"{count:,} {each}" for each, count in states.items())
+    return {
+        "id": job,
+        "members": sum(states.values()),
+        "states": states,
+        "bar": shares(states, f"the members: {label}"),
+        "dead": list((await of_jobs(client, {"dead": dead} if dead else {})).values()),
+        "page": page,
+        "rows": await of_members(client, page.members),
+    }
 
 
 def _no_member(after: str) -> UsageError:
@@ -81,12 +113,3 @@ async def _all(client: AsyncClient, job: str, after: str) -> Page:
     rows = await client.run(read(start, SHOWN + 1, results=False))
     following = "{}:{}".format(*rows[SHOWN - 1]) if len(rows) > SHOWN else ""
     return Page([BatchMember.stored(*row[1:]) for row in rows[:SHOWN]], following)
-
-
-async def _in_state(client: AsyncClient, job: str, after: str, state: str) -> Page:
-    """The members in a state, without the first `after` of them."""
-    if after and not (after.isdecimal() and len(after) < 10):
-        raise _no_member(after)
-    start, read = int(after or 0), transaction(reads=True)(keeping_needs(client.store).member_states)
-    count, ids = (await client.run(read(job, start + SHOWN))).get(state, (0, []))
-    return Page([BatchMember(each, state) for each in ids[start:]], str(start + SHOWN) if count > start + SHOWN else "")

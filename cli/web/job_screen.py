@@ -29,7 +29,7 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
         "named": next(iter(await described(client, [view.job] if view.job else runs[:1])), None),
         "reasons": reasons,
         "runs": [(run, timeline(run)) for run in runs],
-        "batch": await batch(client, view, query),
+        "batch": await batch(client, view),
         "gaps": None if "@" in target else await gaps(client, view.job, status.now),
         "target": target,
         "command": shlex.join(["rota", "show", target]),

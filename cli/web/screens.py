@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.actions import runs_of
+from rota.cli.web.batches import members
 from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.fields import filled, keywords, limit_of, searched
 from rota.cli.web.formats import duration, plain
@@ -123,5 +124,6 @@ SCREENS = {
     "/load": Screen("Next 24 hours", "load.html", load),
     "/handlers": Screen("Handlers", "handlers.html", handlers),
     "/job": Screen("Job", "job.html", job),
+    "/members": Screen("Members", "members.html", members),
 }
 """The screens by their paths."""

@@ -108,8 +108,13 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser):
         client.submit(call("fail", times=9), retry={"attempts": 3, "base": "1h", "cap": "1h"}, key="again")
         fleet.until("a retry", lambda: client.get("again").state == "retrying")
     jobs = [f"/job?id={each}" for each in ("hourly", "batch", "again", name)]
-    others = [f"/do?do=update&id={name}", "/do?rows=dead&all=yes&do=redrive", "/handlers?handler=fail"]
-    paths = dict.fromkeys([*(each for each in ALL if each != "/job"), *SCREENS, *jobs, *others])
+    others = [
+        f"/do?do=update&id={name}",
+        "/do?rows=dead&all=yes&do=redrive",
+        "/handlers?handler=fail",
+        "/members?id=batch&state=dead",
+    ]
+    paths = dict.fromkeys([*(each for each in ALL if each not in {"/job", "/members"}), *SCREENS, *jobs, *others])
     try:
         script, missing = axe.script(Path(__file__).parents[2]).read_text(), None
     except Missing as error:
@@ -155,10 +160,10 @@ def test_a_batch_and_the_gaps_of_a_schedule_have_buttons(fleet, console, browser
             return [ids, *listed(html.unescape(following[1]))] if following else [ids]
 
         assert listed("/job?id=batch") == [members[:50], members[50:]]
-        assert listed("/job?id=batch&state=succeeded") == [members[2:52], members[52:]]
-        assert listed("/job?id=batch&state=dead") == [members[:2]]
-        for bad in ("state=x", "after=x", f"after=99999999999:{batch}", "after=1:abcd"):
-            assert console.send(f"/job?id=batch&{bad}")[0] == 400, bad
+        assert listed("/members?id=batch&state=succeeded") == [members[2:52], members[52:]]
+        assert listed("/members?id=batch&state=dead") == [members[:2]]
+        for bad in ("state=x", "after=x", f"after=99999999999:{batch}", "after=1:abcd", "state=dead&after=x", "id="):
+            assert console.send(f"/members?id=batch&{bad}")[0] == 400, bad
         shown = browser.open(console.url + "/job?id=batch")
         assert all(words in shown for words in ("55 of 57 have succeeded", "2 dead", EVIL))
         do("Redrive dead members", "")

@@ -138,9 +138,10 @@ def test_a_batch_names_its_members_in_each_state(place):
     ]
     assert [each for each in ("1 of 5 have succeeded", '"Rome"} running', *rows) if each not in shown] == []
     for state, row in zip(("scheduled", "succeeded", "dead", "retrying"), rows, strict=True):
-        shown = text(page(place.url, "/job", f"id={job}&state={state}"))
+        shown = text(page(place.url, "/members", f"id={job}&state={state}"))
         assert [each for each in rows if each in shown] == [row]
-    assert "No member matches" in page(place.url, "/job", f"id={job}&state=held")
+    assert "No member matches" in page(place.url, "/members", f"id={job}&state=held")
+    assert "has no members" in page(place.url, "/members", f"id={later.id}")
 
     async def retry():
         async with AsyncClient.open(place.url) as client:
@@ -179,8 +180,12 @@ def test_the_count_of_a_batch_reads_fewer_pages_than_it_has_members(place):
     house.submit(*jobs)
     with Client.open(place.url) as client:
         job = client.submit(send(), needs=[each.id for each in jobs]).id
-    house.claim(house.join())
+    claimed = house.claim(house.join(), 500)
     assert buffers(house, needs.STATES, {"waiter": job, "named": 5}) < 1000
+    runs = house.begin(house.join("worker"), *claimed)
+    house.run(house.store.settle([End(run.key, run.fence, "succeeded") for run in runs]))  # no scheduler notes this
+    assert buffers(house, needs.STATES, {"waiter": job, "named": 5}) < 1000
+    assert house.shown(job).needs["states"] == {"succeeded": len(runs), "scheduled": 1000 - len(runs)}
 
 
 @on(POSTGRES)

@@ -166,17 +166,19 @@ order by e.place, e.member
 """
 
 # Members that were submitted within 16 ms have neighbouring ids. So one scan of each table finds the states of a whole group, for a
-# fraction of the buffers that a search for each member takes. The scan gives up if it meets too many other jobs.
+# fraction of the buffers that a search for each member takes. A scan is worth it for 20, and gives up among too many other jobs.
 # Runs lie in the order of their claims. The `or` leads to a bitmap scan, which reads each of their pages once.
-_IN_RANGE = f"""
-select jsonb_object_agg(id, state order by rank, at) as states from (
-  select job_id as id, outcome as state, 0 as rank, ended_at as at from rota.history where job_id between g.low and g.high
-  union all select job_id, 'dead', 1, null from rota.dead where job_id between g.low and g.high
-  union all select id, case when paused then 'paused' else 'scheduled' end, 2, null from rota.job where id between g.low and g.high
-  union all select job_id, state, 3, null from rota.run where job_id = g.low or job_id > g.low and job_id <= g.high
-  limit {MOST_MEMBERS}) x
-having count(*) < {MOST_MEMBERS}
+_SCAN = f"""left join lateral (
+  select * from (select jsonb_object_agg(id, state order by rank) as states, count(*) as found from ({{rows}} limit {MOST_MEMBERS}) x) y
+  where {{wanted}} >= 20 and found < {MOST_MEMBERS} offset 0)"""
+_ALIVE = """
+select job_id as id, 'dead' as state, 1 as rank from rota.dead where job_id between g.low and g.high
+union all select id, case when paused then 'paused' else 'scheduled' end, 2 from rota.job where id between g.low and g.high
+union all select job_id, state, 3 from rota.run where job_id = g.low or job_id > g.low and job_id <= g.high
 """
+_ENDED = (
+    "select job_id as id, outcome as state, ended_at as rank from rota.history where job_id between g.low and g.high"
+)
 _GROUPS = f"""
 select array_agg(place) as places, array_agg(member) as members, array_agg(outcome) as outcomes, array_agg(noted) as notes,
   count(*) - count(noted) as open,
@@ -189,8 +191,11 @@ group by left(id, 12)
 STATES = f"""
 select state, count(*)::int, (array_agg(member order by place, member))[:%(named)s]::text[] from (
   select e.place, e.member,
-    coalesce(e.noted, r.states ->> e.member::text, {_STATE}, (select outcome {_PAST}), e.outcome, '{UNKNOWN}') as state
-  from ({_GROUPS}) g left join lateral (select * from ({_IN_RANGE}) r where g.open >= 20 offset 0) r on true
+    coalesce(e.noted, alive.states ->> e.member::text, ended.states ->> e.member::text,
+      {_STATE}, (select outcome {_PAST}), e.outcome, '{UNKNOWN}') as state
+  from ({_GROUPS}) g
+  {_SCAN.format(rows=_ALIVE, wanted="g.open")} alive on true
+  {_SCAN.format(rows=_ENDED, wanted="g.open - alive.found")} ended on true
   cross join lateral unnest(g.places, g.members, g.outcomes, g.notes) e(place, member, outcome, noted) offset 0) e
 group by state
 """
