@@ -11,7 +11,7 @@ from rota.sched.model.metrics import HOUR, bucket
 from rota.sched.model.trends import DAY, DEAD, FAILED, SLOT, is_recent, pack_delays, pack_handlers
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Sequence
 
 REST = 200
 """After packing, a worker keeps the result for this many times as long as it took. So packing takes 0.5% of a core at most."""
@@ -36,21 +36,25 @@ class Trends:
 
     def ran(self, handlers: Iterable[str], seconds: Iterable[float]) -> None:
         """Counts a batch of attempts, given by their handlers and their durations."""
-        self._add(Counter(zip(handlers, map(bucket, seconds), strict=True)))
+        self._add(zip(handlers, map(bucket, seconds), strict=True))
 
     def failed(self, handler: str, *, dead: bool) -> None:
         """Counts the failure of an attempt."""
-        self._add({(handler, FAILED): 1, (handler, DEAD): 1} if dead else {(handler, FAILED): 1})
+        self._add([(handler, FAILED), (handler, DEAD)] if dead else [(handler, FAILED)])
 
-    def _add(self, counts: Mapping[tuple[str, int], int]) -> None:
+    def _add(self, buckets: Iterable[tuple[str, int]]) -> None:
+        counts = Counter(buckets)
         with self._lock:
-            self._slots[self._minute() // SLOT * SLOT].update(counts)
-            self._totals.update(counts)
+            slot = self._slots[self._minute() // SLOT * SLOT]
+            for key, n in counts.items():
+                slot[key] += n
+                self._totals[key] += n
             self._changed = True
 
-    def started(self, queues: Iterable[str], delays: Iterable[float]) -> None:
+    def started(self, queues: Sequence[str], delays: Sequence[float]) -> None:
         """Records how long after their due time a batch of runs have started, in seconds."""
-        longest, minute = dict(sorted(zip(queues, delays, strict=True))), self._minute()
+        alone, minute = len(set(queues)) == 1, self._minute()
+        longest = {queues[0]: max(delays)} if alone else dict(sorted(zip(queues, delays, strict=True)))
         with self._lock:
             for queue, delay in longest.items():
                 self._delays[queue][minute] = max(delay, self._delays[queue].get(minute, 0.0))
