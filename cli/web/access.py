@@ -1,7 +1,8 @@
 """Controls access to the console. Every request passes `Guard`, which also adds the security headers.
 
 On this host, everybody may do everything, as with `rota` itself. Beyond it, users need a password, or a reverse proxy vouches for
-their names. In the app of a user, a function of that app can name them. A reader's requests cannot change anything: only POST requests change something, and they need an operator.
+their names. In the app of a user, a function of that app can name them. Readers cannot change anything: only POST requests do, and they
+need an operator.
 """
 
 from __future__ import annotations

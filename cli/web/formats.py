@@ -129,7 +129,7 @@ def label(row: Row) -> str:
 
 
 def holder(run: Row) -> str:
-    """What holds a held run. Empty for other runs."""
+    """The limit or pause that holds a run. Empty for other runs."""
     if run.get("state") == "held" and is_paused(run):
         return "its job is paused"
     if not (waits := run.get("waits")):

@@ -197,7 +197,7 @@ _EXAMPLES = {
 def path_prefix(text: str, what: str) -> str:
     """Returns a path without its last slash. Raises UsageError for anything with which a link could lead elsewhere."""
     if not re.fullmatch(r"(/(?!\.\.?(/|$))[\w.~@:+=-]+)*/?", text, re.ASCII):
-        raise UsageError(f"{what} is {text!r}, which is no plain path: give one such as /rota or /ops/rota")
+        raise UsageError(f"{what} is {quoted(text)}, which is no plain path: give one such as /rota or /ops/rota")
     return text.removesuffix("/")
 
 

@@ -58,7 +58,7 @@ class HandlerFigures(TypedDict):
     limit: str | None
     """The name of its limit."""
     changes: list[Literal["failing", "slower"]]
-    """How the last hour differs from the rest of the day."""
+    """The differences between the last hour and the rest of the day."""
     hour: HandlerPeriod
     day: HandlerPeriod
     before: HandlerPeriod

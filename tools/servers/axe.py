@@ -14,7 +14,7 @@ from servers.install import forbidden_by_setting
 
 VERSION = "4.14.1"
 SHA512 = "FHfa+lmNjQZfJz1q8wKqIDwC6DExcHt/pkjNQb09a3NPjCKg2rhu5qb2S4r76ASyFNNtuFooJpZe37OgudVGtQ=="
-"""What `npm view axe-core@VERSION dist.integrity` prints."""
+"""The output of `npm view axe-core@VERSION dist.integrity`."""
 
 
 def script(root: Path) -> Path:
