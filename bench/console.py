@@ -101,7 +101,7 @@ def add_batch(bench: Bench, members: int) -> None:
 
 def addresses(job: str) -> dict[str, str]:
     """Return the pages to measure."""
-    yesterday = (datetime.now(UTC) - timedelta(days=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
+    yesterday, tomorrow = (f"{datetime.now(UTC) + timedelta(days=n):%Y-%m-%dT%H:%M:%SZ}" for n in (-1, 1))
     ended = {"list": "ended"}
     return {
         "now": "/",
@@ -109,6 +109,7 @@ def addresses(job: str) -> dict[str, str]:
         "live runs": "/runs",
         "ended runs": f"/runs?{urlencode(ended)}",
         "ended runs of yesterday": f"/runs?{urlencode({**ended, 'until': yesterday})}",
+        "ended runs after a quiet day": f"/runs?{urlencode({**ended, 'until': tomorrow})}",
         "search for an argument": f"/runs?{urlencode({**ended, 'arg': 'a=7'})}",
         "search for an error": f"/runs?{urlencode({**ended, 'error': 'timeout'})}",
         "upcoming jobs": "/runs?list=upcoming",

@@ -8,7 +8,7 @@ ten million jobs would read and write that index again and again. Due jobs are n
 
 from __future__ import annotations
 
-from datetime import date, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ _ENDED = f"""
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, queue, handler, args, attempt, losses, fence, owner,
   due_at, claimed_at, begun_at)
 select at, id, at, 'succeeded', {_QUEUE}, 'noop', '{{"a": 1, "b": "hello"}}', 1, 0, n, 1, at, at, at
-from (select {_ID} as id, n, %(day)s::date::timestamp at time zone 'utc' + interval '1 day' * n / (%(rows)s + 1) as at
+from (select {_ID} as id, n, %(start)s::timestamptz + %(span)s::interval * n / (%(rows)s + 1) as at
   from generate_series(%(first)s::int, %(last)s::int) n) x
 """
 _APPENDED = f"""
@@ -91,7 +91,7 @@ def feed(db: psycopg.Connection, jobs: int) -> None:
 
 
 def end(db: psycopg.Connection, runs: int, day: date, progress: Callable[[str], object] = lambda _: None) -> None:
-    """Create the history table of a day (UTC) and store ended runs in it, evenly spread over the day.
+    """Create the history table of a day (UTC) and store ended runs in it, evenly spread over the day, or until now.
 
     `progress` is called with messages.
     """
@@ -99,8 +99,10 @@ def end(db: psycopg.Connection, runs: int, day: date, progress: Callable[[str], 
         f"create table if not exists {day_table(day)} partition of rota.history "
         f"for values from ('{day} 00:00+00') to ('{day + timedelta(days=1)} 00:00+00')"
     )
+    start = datetime.combine(day, time(), UTC)
+    span = min(timedelta(days=1), datetime.now(UTC) - start)
     for first, last in _pieces(runs):
-        db.execute(_ENDED, {"day": day, "rows": runs, "first": first, "last": last})
+        db.execute(_ENDED, {"start": start, "span": span, "rows": runs, "first": first, "last": last})
         progress(f"{last:,} of {runs:,} ended runs stored")
 
 
