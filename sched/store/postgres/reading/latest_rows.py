@@ -6,6 +6,7 @@ of time that contains enough runs.
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 from rota.sched.store.postgres.fragments import HELD
@@ -24,12 +25,15 @@ _QUEUES = "(select name from rota.queue where %(queue)s::text is null or name = 
 
 LONGEST = 1e9
 """No history is older than this, in seconds."""
+FINEST = 1.0
+"""The search for a window is exact to this many seconds."""
+TOO_MANY = 2 * RECENT
 WINDOW = f"""
 select at - make_interval(secs => %(seconds)s), (select count(*)::int from (
-  select from rota.history where ended_at > at - make_interval(secs => %(seconds)s) and ended_at <= at limit {RECENT}) x)
+  select from rota.history where ended_at > at - make_interval(secs => %(seconds)s) and ended_at <= at limit {TOO_MANY}) x)
 from (select coalesce(%(until)s::timestamptz, clock_timestamp()) as at) now
 """
-"""The start of a window before `until`, and the number of runs that ended in it, up to RECENT."""
+"""The start of a window before `until`, and the number of runs that ended in it, up to TOO_MANY."""
 
 
 def latest(kind: RowKind, which: Filter) -> str:
@@ -56,12 +60,19 @@ def latest(kind: RowKind, which: Filter) -> str:
 
 
 def searched_since(until: datetime | None) -> Steps[datetime | None]:
-    """The time from which on a search reads ended runs: RECENT of them or a few times more. None if fewer are kept."""
-    seconds = 2.0
-    while seconds < LONGEST:
+    """The time from which on a search reads ended runs: RECENT to TOO_MANY of them. None if fewer are kept.
+
+    The window grows until it has enough runs. If it has then caught a burst, such as last night's batch, a bisection narrows it.
+    """
+    found: datetime | None = None
+    short, long, seconds = 0.0, math.inf, 2.0
+    while seconds < LONGEST and long - short > FINEST:
         ((start, number),) = yield Query(WINDOW, {"until": until, "seconds": seconds})
-        if number == RECENT:
-            found: datetime = start
-            return found
-        seconds *= 4
-    return None
+        if number < RECENT:
+            short = seconds
+        else:
+            found, long = start, seconds
+            if number < TOO_MANY:
+                break
+        seconds = min(4 * seconds, (short + long) / 2)
+    return found
