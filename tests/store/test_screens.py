@@ -251,5 +251,10 @@ def test_a_search_reads_only_the_end_of_a_burst_of_runs(place):
                 assert len(list(found)) == 1
                 searched = (end - datetime.fromisoformat(found.searched_since)) / timedelta(milliseconds=5)
                 assert RECENT - 1 <= searched <= 2 * RECENT, before
+            spike = end - hour / 2  # no window can split runs of one instant
+            sql(f"update rota.history_burst set ended_at = '{spike}'")
+            found = client.runs(history=True, recent=True, limit=1, until=end)
+            assert len(list(found)) == 1
+            assert timedelta(0) < spike - datetime.fromisoformat(found.searched_since) <= timedelta(seconds=1)
     finally:
         sql("drop table rota.history_burst")

@@ -26,8 +26,9 @@ _QUEUES = "(select name from rota.queue where %(queue)s::text is null or name = 
 LONGEST = 1e9
 """No history is older than this, in seconds."""
 FINEST = 1.0
-"""The search for a window is exact to this many seconds."""
+"""The bisection stops at this many seconds, because no window can split runs that ended at the same instant."""
 TOO_MANY = 2 * RECENT
+"""The bisection narrows a window that has this many runs."""
 WINDOW = f"""
 select at - make_interval(secs => %(seconds)s), (select count(*)::int from (
   select from rota.history where ended_at > at - make_interval(secs => %(seconds)s) and ended_at <= at limit {TOO_MANY}) x)
@@ -60,7 +61,7 @@ def latest(kind: RowKind, which: Filter) -> str:
 
 
 def searched_since(until: datetime | None) -> Steps[datetime | None]:
-    """The time from which on a search reads ended runs: RECENT to TOO_MANY of them. None if fewer are kept.
+    """The time from which on a search reads ended runs: at least RECENT of them. None if fewer are kept.
 
     The window grows until it has enough runs. If it has then caught a burst, such as last night's batch, a bisection narrows it.
     """
