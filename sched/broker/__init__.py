@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from importlib.metadata import entry_points
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
+from rota.sched.base.plugins import find_plugin
 from rota.sched.base.urls import CELERY_SCHEMES, shown
 
 if TYPE_CHECKING:
@@ -18,9 +18,9 @@ ENTRY_POINTS = "rota.brokers"
 def open_broker(url: str, namespace: str = "") -> Broker:
     """The broker at `url`. Does not connect yet. Raises UsageError if the URL is invalid or has an unknown scheme."""
     scheme = url.partition(":")[0] if isinstance(url, str) else ""
-    known = entry_points(group=ENTRY_POINTS)
-    for entry in known.select(name=scheme) or known.select(name=CELERY_SCHEMES.get(scheme, scheme)):
-        broker: Broker = entry.load()(url, namespace)
+    kind = find_plugin(ENTRY_POINTS, scheme) or find_plugin(ENTRY_POINTS, CELERY_SCHEMES.get(scheme, scheme))
+    if kind is not None:
+        broker: Broker = kind(url, namespace)
         return broker
     raise UsageError(
         f"broker URL {shown(url)} cannot be used: the scheme is {scheme!r}, not amqp or amqps. "

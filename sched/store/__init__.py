@@ -6,6 +6,7 @@ from importlib.metadata import entry_points
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
+from rota.sched.base.plugins import find_plugin
 from rota.sched.base.urls import shown
 
 if TYPE_CHECKING:
@@ -24,8 +25,8 @@ def open_store(url: str) -> Store:
             f"the store's URL is {shown(url)}: give text such as postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
         )
     scheme = url.partition("://")[0].partition("+")[0] if "://" in url else ""
-    for entry in entry_points(group=ENTRY_POINTS, name=scheme):
-        store: Store = entry.load()(url)
+    if (kind := find_plugin(ENTRY_POINTS, scheme)) is not None:
+        store: Store = kind(url)
         return store
     known = ", ".join(sorted(entry.name for entry in entry_points(group=ENTRY_POINTS)))
     near = [own for start, own in _NEAR.items() if "://" in url and start in url.partition("://")[0].lower()]
