@@ -2,6 +2,7 @@
 """Install and run Postgres and RabbitMQ for demo, tests and bench. See docs/contributing/README.md.
 
     services.py setup [--latest|--lowest]         create the virtual environment, install PostgreSQL and RabbitMQ
+    services.py programs                          install all programs that the tests need, or name the missing ones
     services.py tools                             create only the virtual environment
     services.py up [--json]                       start the servers in the background and print their URLs
     services.py down                              stop the servers
@@ -41,6 +42,12 @@ def setup(services: Services, options: argparse.Namespace) -> int:
             install.jq_bin()
         with suppress(Missing):  # likewise
             axe.script(ROOT)
+    return 0
+
+
+def programs(services: Services, _options: argparse.Namespace) -> int:
+    with services.locked():
+        install.all_products()
     return 0
 
 
@@ -96,7 +103,7 @@ def run(services: Services, options: argparse.Namespace) -> int:
         if options.mysql:
             stack.enter_context(variants.mysql(services))
         urls = stack.enter_context(services.use(rabbitmq4=options.rabbitmq4))
-        return foreground.run(command, {**os.environ, **urls.environment()})
+        return foreground.run(command, {**os.environ, **urls.environment()}, services.pids)
 
 
 def demo(services: Services, options: argparse.Namespace) -> int:
@@ -115,7 +122,8 @@ def demo(services: Services, options: argparse.Namespace) -> int:
     if stack == "embedded":
         return foreground.run([python, str(ROOT / "compose" / "demo" / "embedded.py")], env)
     with services.use() as urls:
-        return foreground.run([python, str(ROOT / "compose" / "demo" / "demo.py")], {**env, **urls.environment()})
+        command = [python, str(ROOT / "compose" / "demo" / "demo.py")]
+        return foreground.run(command, {**env, **urls.environment()}, services.pids)
 
 
 def rabbitmq4(services: Services, options: argparse.Namespace) -> int:
@@ -142,7 +150,7 @@ def _print_urls(urls: dict[str, str], *, as_json: bool) -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest="name", required=True)
-    for action in (setup, tools, up, down, status, clean, run, demo, rabbitmq4):
+    for action in (setup, programs, tools, up, down, status, clean, run, demo, rabbitmq4):
         verb = verbs.add_parser(action.__name__)
         verb.set_defaults(action=action)
         verb.add_argument("--json", action="store_true")

@@ -4,7 +4,7 @@ The package uses only the standard library and runs with the system's Python, si
 
 A `Postgres` or `RabbitMQ` object stands for one server in one folder, on private ports of 127.0.0.1. The server's ports, pid
 and start time are stored in `instance.json` in that folder. Other processes can therefore find the server, `start()` is
-idempotent, and a stale pid is recognized after a reboot. `Services` is the pair of servers that a checkout shares.
+idempotent, and a stale pid is recognized after a reboot. `Services` has the servers that a checkout shares.
 """
 
 from servers.errors import Missing, NotReady

@@ -14,13 +14,27 @@ from servers.install import chromium_bin
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+UNUSED = """
+AutofillServerCommunication BackForwardCache MediaRouter OptimizationHints PreloadTopChromeWebUI ProactivelySwapBrowsingInstance
+RenderDocument SpareRendererForSitePerProcess Translate WebUIOmniboxAimPopup WebUIOmniboxPopup
+"""
+FRUGAL = (
+    "--disable-component-update",
+    "--disable-extensions",
+    "--disable-gpu",
+    "--disable-site-isolation-trials",
+    "--disable-software-rasterizer",
+    f"--disable-features={','.join(UNUSED.split())}",
+)
+"""With these options, Chromium emulates no graphics card and starts no process for each page."""
+
 
 @contextmanager
 def open_chromium(*, width: int = 1280, height: int = 900, dark: bool = False) -> Iterator[webdriver.Chrome]:
     """Start Chromium. Install it if that is allowed."""
     folder, options = chromium_bin(), webdriver.ChromeOptions()
     options.binary_location = str(folder / "chromium")
-    for each in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--hide-scrollbars"):
+    for each in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--hide-scrollbars", *FRUGAL):
         options.add_argument(each)
     driver = webdriver.Chrome(options=options, service=Service(str(folder / "chromedriver")))
     try:

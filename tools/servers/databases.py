@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any
 from urllib.parse import urlsplit, urlunsplit
 
 import psycopg
 from psycopg import sql
 
+Connection = psycopg.Connection[Any]
 
-def create_database(server: str, name: str, template: str = "template1") -> str:
+
+def create_database(server: str, name: str, template: str = "template1", on: Connection | None = None) -> str:
     """Create a database as a copy of `template`, unless it exists, and return its URL.
 
-    `server` is the URL of any database on the server.
+    `server` is the URL of any database on the server. `on` is a connection to it in autocommit mode, which saves a new one.
     """
     statement = sql.SQL("CREATE DATABASE {} TEMPLATE {}").format(sql.Identifier(name), sql.Identifier(template))
-    with psycopg.connect(server, autocommit=True) as connection:
+    with _connected(server, on) as connection:
         if connection.execute("SELECT FROM pg_database WHERE datname = %s", [name]).fetchone() is None:
             # Postgres does not copy a template while it has connections, not even one of autovacuum.
             connection.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = %s", [template])
@@ -22,7 +26,11 @@ def create_database(server: str, name: str, template: str = "template1") -> str:
     return urlunsplit(urlsplit(server)._replace(path=f"/{name}"))
 
 
-def drop_database(server: str, name: str) -> None:
+def drop_database(server: str, name: str, on: Connection | None = None) -> None:
     """Drop a database if it exists, and end its connections."""
-    with psycopg.connect(server, autocommit=True) as connection:
+    with _connected(server, on) as connection:
         connection.execute(sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(name)))
+
+
+def _connected(server: str, on: Connection | None) -> AbstractContextManager[Connection]:
+    return psycopg.connect(server, autocommit=True) if on is None or on.closed else nullcontext(on)

@@ -49,43 +49,52 @@ class Product:
         raise Missing(f"{self.name} is missing: the package {self.package} does not contain it{remedy}")
 
 
+def all_products() -> None:
+    """Install the programs of the whole test suite. Raises one `Missing` for all that cannot be installed.
+
+    The suite needs PostgreSQL and RabbitMQ even if its shared servers are elsewhere, because some tests start their own.
+    """
+    if absent := [product for product in PRODUCTS if not product.find()]:
+        names = ", ".join(product.name for product in absent)
+        try:
+            debian(f"some of what the tests need ({names})", [product.package for product in absent], "")
+        except Missing as error:
+            raise Missing(f"{error}. To run the other tests all the same: make test TESTS=tests") from None
+
+
 def postgres_bin() -> Path:
     """Return the folder with `postgres` and `initdb`. Raises `Missing`."""
-    setting = "ROTA_TEST_STORE=postgresql://..."
-    return Product("PostgreSQL", "postgresql", setting, ("postgres", "initdb"), _postgres_folders).ensure()
+    return POSTGRES.ensure()
 
 
 def rabbitmq_bin() -> Path:
     """Return the folder with `rabbitmq-server` itself, not Debian's wrapper. Raises `Missing`."""
-    setting = "ROTA_TEST_BROKER=amqp://..."
-    return Product("RabbitMQ", "rabbitmq-server", setting, ("rabbitmq-server",), _rabbitmq_folders).ensure()
+    return RABBITMQ.ensure()
 
 
 def pgbouncer_bin() -> Path:
     """Return the folder with `pgbouncer`, which only tests need. Raises `Missing`."""
-    return Product("PgBouncer", "pgbouncer", "", ("pgbouncer",), _pgbouncer_folders).ensure()
+    return PGBOUNCER.ensure()
 
 
 def mariadb_bin() -> Path:
     """Return the folder with `mariadbd`, which only tests and benchmarks need. Raises `Missing`."""
-    return Product("MariaDB", "mariadb-server", "", ("mariadbd",), _mariadb_folders).ensure()
+    return MARIADB.ensure()
 
 
 def chromium_bin() -> Path:
     """Return the folder with `chromium` and `chromedriver`, which only tests and screenshots need. Raises `Missing`."""
-    debian_has = ("chromium", "chromedriver")
-    return Product("Chromium", "chromium-driver", "", debian_has, lambda: iter([Path("/usr/bin")])).ensure()
+    return CHROMIUM.ensure()
 
 
 def jq_bin() -> Path:
     """Return the folder with `jq`, which only the tests of the guides need. Raises `Missing`."""
-    return Product("jq", "jq", "", ("jq",), lambda: map(Path, os.get_exec_path())).ensure()
+    return JQ.ensure()
 
 
 def faketime_library() -> Path:
     """Return the path of libfaketime, with which tests set the clock of a process. Raises `Missing`."""
-    name = "libfaketime.so.1"
-    return Product("libfaketime", "libfaketime", "", (name,), _faketime_folders).ensure() / name
+    return FAKETIME.ensure() / FAKETIME.programs[0]
 
 
 def _pgbouncer_folders() -> Iterator[Path]:
@@ -127,6 +136,20 @@ def _rabbitmq_folders() -> Iterator[Path]:
     # Debian's /usr/sbin/rabbitmq-server is a wrapper that switches to the user rabbitmq.
     if server and (real := Path(server).resolve().parent) != Path("/usr/sbin"):
         yield real
+
+
+POSTGRES = Product(
+    "PostgreSQL", "postgresql", "ROTA_TEST_STORE=postgresql://...", ("postgres", "initdb"), _postgres_folders
+)
+RABBITMQ = Product(
+    "RabbitMQ", "rabbitmq-server", "ROTA_TEST_BROKER=amqp://...", ("rabbitmq-server",), _rabbitmq_folders
+)
+PGBOUNCER = Product("PgBouncer", "pgbouncer", "", ("pgbouncer",), _pgbouncer_folders)
+MARIADB = Product("MariaDB", "mariadb-server", "", ("mariadbd",), _mariadb_folders)
+CHROMIUM = Product("Chromium", "chromium-driver", "", ("chromium", "chromedriver"), lambda: iter([Path("/usr/bin")]))
+JQ = Product("jq", "jq", "", ("jq",), lambda: map(Path, os.get_exec_path()))
+FAKETIME = Product("libfaketime", "libfaketime", "", ("libfaketime.so.1",), _faketime_folders)
+PRODUCTS = (POSTGRES, RABBITMQ, MARIADB, PGBOUNCER, CHROMIUM, JQ, FAKETIME)
 
 
 def _number(version: str) -> int:

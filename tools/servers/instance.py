@@ -54,6 +54,10 @@ class Instance(ABC):
         """Whether the server's process is alive."""
         return self.pid is not None
 
+    def pids(self) -> list[int]:
+        """Return the ids of all processes of the server (Linux only)."""
+        return [] if (pid := self.pid) is None else process.tree(pid)
+
     def port(self, role: str) -> int:
         """Return the port for `role`, as of the last start."""
         port: int = self._load()["ports"][role]

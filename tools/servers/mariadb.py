@@ -15,18 +15,29 @@ from servers.install import mariadb_bin
 from servers.instance import Instance
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from pathlib import Path
 
 DATABASE = "rota"
+FOR_TESTS = (
+    "--max-connections=500",
+    "--debug-no-sync",
+    "--innodb-flush-log-at-trx-commit=0",
+    "--innodb-flush-method=nosync",
+    "--innodb-log-file-size=32M",
+    "--skip-innodb-doublewrite",
+)
+"""Options of a server that never waits for the disk, and so does not survive a crash."""
 
 
 class MariaDB(Instance):
-    """A MariaDB server in `folder` on 127.0.0.1, with the user `root` and no password."""
+    """A MariaDB server in `folder` on 127.0.0.1, with the user `root` and no password. `options` go to `mariadbd`."""
 
     name = "MariaDB"
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, options: Sequence[str] = ()) -> None:
         super().__init__(folder)
+        self._more = options
 
     @property
     def url(self) -> str:
@@ -47,7 +58,7 @@ class MariaDB(Instance):
     def _options(self) -> list[str]:
         root = ["--user=root"] if os.geteuid() == 0 else []
         # A server that starts deletes all temporary tables in its tmpdir, those of other servers too.
-        return ["--no-defaults", f"--datadir={self.data}", f"--tmpdir={self.folder}", *root]
+        return ["--no-defaults", f"--datadir={self.data}", f"--tmpdir={self.folder}", *root, *self._more]
 
     def _server(self) -> list[str]:
         """Return the command that runs the server, without its address."""

@@ -21,6 +21,8 @@ from servers.management import Management
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+COOKIE = "ROTA"
+
 CONFIGURATION = {
     "vm_memory_high_watermark.absolute": "1GB",
     "disk_free_limit.absolute": "50MB",
@@ -86,6 +88,25 @@ class RabbitMQ(Instance):
         done = subprocess.run(command, env=env, cwd="/", capture_output=True, text=True, check=True, timeout=seconds)
         return done.stdout
 
+    def eval(self, code: str) -> str:
+        """Evaluate Erlang code on this node, and return the result as text. Raises `subprocess.CalledProcessError`.
+
+        `erl_call` does this in milliseconds. `rabbitmqctl` is the fallback, and needs seconds to start.
+        """
+        if not (program := shutil.which("erl_call") or shutil.which("erl_call", path="/usr/lib/erlang/bin")):
+            return self.ctl("eval", code)
+        command = [program, "-address", f"127.0.0.1:{self.port('dist')}", "-c", COOKIE, "-R", "-e"]
+        done = subprocess.run(command, input=f"{code}\n", capture_output=True, text=True, check=True, timeout=120)
+        if not done.stdout.startswith("{ok"):
+            raise subprocess.CalledProcessError(1, [*command, code], done.stdout, done.stderr)
+        return done.stdout
+
+    def pids(self) -> list[int]:
+        """Return the ids of the node's processes, and of its epmd."""
+        known = self._load()
+        epmd = [known["epmd_pid"]] if process.alive(known.get("epmd_pid"), known.get("epmd_started")) else []
+        return [*super().pids(), *epmd]
+
     def stop(self) -> None:
         """Shut down the node cleanly, then its epmd."""
         super().stop()
@@ -129,7 +150,7 @@ class RabbitMQ(Instance):
         self.folder.mkdir(parents=True, exist_ok=True)
         cookie = self.folder / ".erlang.cookie"
         if not cookie.exists():
-            cookie.write_text("ROTA", encoding="ascii")
+            cookie.write_text(COOKIE, encoding="ascii")
             cookie.chmod(0o400)
 
     def _launch(self, ports: dict[str, int]) -> dict[str, Any]:

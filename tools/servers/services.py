@@ -1,6 +1,7 @@
-"""The Postgres and RabbitMQ servers that all processes of a checkout share.
+"""The servers that all processes of a checkout share.
 
-Each server comes from the first of these sources that is available:
+MariaDB is a local process, which starts when the first test needs it. Postgres and RabbitMQ each come from the first of these
+sources that is available:
 
 1. the URL in `ROTA_TEST_STORE` or `ROTA_TEST_BROKER`
 2. a container, if Docker is running
@@ -25,12 +26,15 @@ from typing import IO, TYPE_CHECKING
 
 from servers import containers, signals
 from servers.instance import remove
+from servers.mariadb import FOR_TESTS, MariaDB
 from servers.postgres import Postgres
 from servers.rabbitmq import RabbitMQ
 from servers.rabbitmq4 import RabbitMQ4
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from servers.instance import Instance
 
 
 @dataclass(frozen=True)
@@ -59,6 +63,7 @@ class Services:
         self.postgres = Postgres(self.folder / "postgres")
         self.rabbitmq = RabbitMQ(self.folder / "rabbitmq")
         self.rabbitmq4 = RabbitMQ4(self.folder / "rabbitmq4")
+        self.mariadb = MariaDB(self.folder / "mariadb", FOR_TESTS)
         self.containers = containers.Compose(root)
 
     @contextlib.contextmanager
@@ -67,15 +72,22 @@ class Services:
 
         Raises `Missing`, `NotReady`.
         """
-        with self._hold() as user:
-            try:
-                with self.locked():
-                    urls = self._start(rabbitmq4=rabbitmq4)
-                yield urls
-            finally:
-                with signals.ignored(), self.locked():
-                    fcntl.flock(user, fcntl.LOCK_UN)
-                    self._stop_unused()
+        with self._hold():
+            with self.locked():
+                urls = self._start(rabbitmq4=rabbitmq4)
+            yield urls
+
+    @contextlib.contextmanager
+    def use_mariadb(self) -> Iterator[str]:
+        """The same for MariaDB. Yields its URL."""
+        with self._hold():
+            with self.locked():
+                self.mariadb.start()
+            yield self.mariadb.url
+
+    def pids(self) -> set[int]:
+        """Return the processes of the local servers."""
+        return {pid for server in self._local for pid in server.pids()}
 
     def up(self) -> Urls:
         """Start the servers and keep them running until `down`. Raises `Missing`, `NotReady`."""
@@ -110,10 +122,14 @@ class Services:
         """Return the facts about each running server, by name."""
         local: dict[str, dict[str, object]] = {
             server.name: {"pid": server.pid, "url": server.url, "log": str(server.log)}
-            for server in (self.postgres, self.rabbitmq, self.rabbitmq4)
+            for server in self._local
             if server.running
         }
         return {**local, **self.containers.status()}
+
+    @property
+    def _local(self) -> tuple[Instance, ...]:
+        return self.postgres, self.rabbitmq, self.rabbitmq4, self.mariadb
 
     @property
     def _keep_file(self) -> Path:
@@ -146,6 +162,7 @@ class Services:
         return True
 
     def _stop(self) -> None:
+        self.mariadb.destroy()
         for server in (self.rabbitmq4, self.rabbitmq, self.postgres):
             server.stop()
         self.containers.stop()
@@ -159,10 +176,16 @@ class Services:
             return True
 
     @contextlib.contextmanager
-    def _hold(self) -> Iterator[IO[str]]:
+    def _hold(self) -> Iterator[None]:
+        """Keep the servers running while the context is active, and stop them afterwards unless they are still in use."""
         with self._open("in-use") as user:
             fcntl.flock(user, fcntl.LOCK_SH)
-            yield user
+            try:
+                yield
+            finally:
+                with signals.ignored(), self.locked():
+                    fcntl.flock(user, fcntl.LOCK_UN)
+                    self._stop_unused()
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
