@@ -4,7 +4,7 @@
 
 The checkout is never changed. Instead, the tests import the package from a temporary folder with links to its files, and each
 mutation replaces a link by a modified copy. Child processes of tests run the installed package without the mutation, so only
-tests that stay in one process can detect a mutation.
+tests that stay in one process can detect a mutation. As in `make test`, the tests marked `repeat` are left out.
 
 The exit status is 1 if a mutation survives or no longer applies, or if its tests fail without it. The last line of output is
 one JSON object.
@@ -18,8 +18,11 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from importlib.util import cache_from_source
 from pathlib import Path
+from queue import SimpleQueue
 from typing import TYPE_CHECKING
 
 from mutations import MUTATIONS, Edit, Mutation
@@ -32,6 +35,8 @@ PYTEST = Path(sys.executable).parent / "pytest"
 OPTIONS = ["-x", "-q", "--no-header", "-p", "no:cacheprovider", "--hypothesis-profile=unshrunk"]
 BOUND = 300.0
 """Seconds for the tests of one mutation. A timeout counts as a failure."""
+AT_ONCE = min(os.cpu_count() or 1, 8)
+"""Mutations that are tried at the same time, each in a view of its own."""
 PASSED, FAILED, MEANINGLESS = 0, 1, -1
 NONSENSE = ("SyntaxError", "UndefinedColumn", "UndefinedTable", "AmbiguousColumn", "ImportError", "NameError")
 """Errors that show a mutation is not valid code or SQL. Such a failure proves nothing about the tests."""
@@ -46,19 +51,27 @@ def main(names: list[str]) -> int:
         return 2
     began = time.monotonic()
     found: dict[str, list[str]] = {"caught": [], "survived": [], "broken": []}
-    with tempfile.TemporaryDirectory(prefix="rota-mutants-") as folder:
-        view = Path(folder)
-        subprocess.run([sys.executable, ROOT / "tools" / "package_view.py", view], check=True)
-        tests = sorted({test for m in chosen for test in m.tests})
-        if run(view, tests) != PASSED:
+    tests = sorted({test for m in chosen for test in m.tests})
+    with tempfile.TemporaryDirectory(prefix="rota-mutants-") as folder, ThreadPoolExecutor(AT_ONCE) as pool:
+        views: SimpleQueue[Path] = SimpleQueue()
+        for n in range(AT_ONCE):
+            subprocess.run([sys.executable, ROOT / "tools" / "package_view.py", Path(folder, str(n))], check=True)
+            views.put(Path(folder, str(n)))
+        if run(Path(folder, "0"), [f"-n{AT_ONCE}", *tests], BOUND * len(tests)) != PASSED:
             print("the tests fail without any mutation", file=sys.stderr)
             return 1
-        for n, mutation in enumerate(chosen, 1):
-            started = time.monotonic()
-            verdict = verdict_of(view, mutation)
+
+        def judge(mutation: Mutation) -> tuple[str, float]:
+            view, started = views.get(), time.monotonic()
+            try:
+                return verdict_of(view, mutation), time.monotonic() - started
+            finally:
+                views.put(view)
+
+        for n, (mutation, (verdict, spent)) in enumerate(zip(chosen, pool.map(judge, chosen), strict=True), 1):
             found[verdict].append(mutation.name)
             shown = verdict if verdict == "caught" else verdict.upper()
-            print(f"{n:2}/{len(chosen)} {shown:8} {mutation.name}, {time.monotonic() - started:.1f} s", flush=True)
+            print(f"{n:2}/{len(chosen)} {shown:8} {mutation.name}, {spent:.1f} s", flush=True)
     seconds = round(time.monotonic() - began, 1)
     print(json.dumps({**found, "caught": len(found["caught"]), "mutations": len(chosen), "seconds": seconds}))
     return 1 if found["survived"] or found["broken"] else 0
@@ -83,22 +96,27 @@ def applied(view: Path, edits: tuple[Edit, ...]) -> Iterator[None]:
     for edit in edits:
         files[edit.file] = files[edit.file].replace(edit.old, edit.new)
     for name, text in files.items():
-        (view / "rota" / name).unlink()
-        (view / "rota" / name).write_text(text, encoding="utf-8")
+        forget(view / "rota" / name).write_text(text, encoding="utf-8")
     try:
         yield
     finally:
         for name in files:
-            (view / "rota" / name).unlink()
-            (view / "rota" / name).symlink_to(ROOT / name)
+            forget(view / "rota" / name).symlink_to(ROOT / name)
 
 
-def run(view: Path, tests: list[str]) -> int:
+def forget(file: Path) -> Path:
+    """Remove a file of a view with its bytecode, and return its path."""
+    file.unlink()
+    Path(cache_from_source(str(file))).unlink(missing_ok=True)
+    return file
+
+
+def run(view: Path, tests: list[str], bound: float = BOUND) -> int:
     """Run tests with the package in `view` and return pytest's exit code, or MEANINGLESS for invalid code."""
-    env = {**os.environ, "PYTHONPATH": str(view), "PYTHONDONTWRITEBYTECODE": "1", "MAKELEVEL": "1"}
+    env = {**os.environ, "PYTHONPATH": str(view), "PYTHONDONTWRITEBYTECODE": "", "MAKELEVEL": "1"}
     try:
         done = subprocess.run(
-            [PYTEST, *OPTIONS, *tests], cwd=ROOT, env=env, timeout=BOUND, capture_output=True, text=True, check=False
+            [PYTEST, *OPTIONS, *tests], cwd=ROOT, env=env, timeout=bound, capture_output=True, text=True, check=False
         )
     except subprocess.TimeoutExpired:
         return FAILED
