@@ -7,6 +7,7 @@ SERVICES := $(PYTHON) tools/services.py
 TESTS ?=
 # Number of parallel tests. It can exceed the number of cores, because most tests wait for servers and clocks.
 WORKERS ?= 6
+PARALLEL = -n $(WORKERS) --dist loadgroup --no-loadscope-reorder --time-report
 # Cases of the protocol model, for example: make model CASES="code-2". Default: the short ones.
 CASES ?=
 # Names of mutations. Default: all.
@@ -19,7 +20,7 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python tools setup upgrade up down demo chaos fuzz crossings quick test test-latest test-lowest test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings quick test test-all test-latest test-lowest test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -31,6 +32,9 @@ python:
 
 tools: python
 	@$(SERVICES) tools
+
+programs: python
+	@$(SERVICES) programs
 
 setup: python ## create .venv, install PostgreSQL and RabbitMQ
 	@$(SERVICES) setup
@@ -61,27 +65,31 @@ crossings: setup ## let a state machine cross features on a virtual clock, on ne
 	  $(if $(SEED),--seed $(SEED)) $(if $(STORE),--store $(STORE))
 
 quick: lint ## run the linters and the tests that need no server, in about a minute (TESTS="options for pytest")
-	@$(VENV)/pytest -q -n auto --quick tests/unit tests/store tests/broker tests/field $(TESTS)
+	@$(VENV)/pytest -q -n auto --dist loadgroup --quick tests/unit tests/store tests/broker tests/field $(TESTS)
 
-test: setup ## run all tests with real servers (TESTS="options for pytest")
-	@$(SERVICES) run -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
+# A whole run first checks for all its programs, because the set-up takes minutes.
+test: $(if $(TESTS),,programs) setup ## check each behaviour once, with real servers (TESTS="options for pytest")
+	@$(SERVICES) run -- $(VENV)/pytest $(PARALLEL) $(TESTS)
+
+test-all: $(if $(TESTS),,programs) setup ## the same, and the tests that repeat a check with more seeds, stores and combinations
+	@$(SERVICES) run -- $(VENV)/pytest $(PARALLEL) --repeats=too $(TESTS)
 
 test-latest: tools ## run all tests with the newest dependencies instead of the locked ones
 	@$(SERVICES) setup --latest
-	@$(SERVICES) run -- .rota/latest/bin/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
+	@$(SERVICES) run -- .rota/latest/bin/pytest $(PARALLEL) $(TESTS)
 
 test-lowest: python ## run all tests with the lowest versions that pyproject.toml allows
 	@$(SERVICES) setup --lowest
-	@$(SERVICES) run -- .rota/lowest/bin/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
+	@$(SERVICES) run -- .rota/lowest/bin/pytest $(PARALLEL) $(TESTS)
 
 test-newest-postgres: setup ## run all tests with the newest PostgreSQL of conda-forge
-	@$(SERVICES) run --newest-postgres -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup $(TESTS)
+	@$(SERVICES) run --newest-postgres -- $(VENV)/pytest $(PARALLEL) $(TESTS)
 
 test-mysql: setup ## run the tests of MariaDB with MySQL 8.4 of conda-forge
-	@$(SERVICES) run --mysql -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup -k "mariadb or mysql" $(TESTS)
+	@$(SERVICES) run --mysql -- $(VENV)/pytest $(PARALLEL) -k "mariadb or mysql" $(TESTS)
 
 test-rabbitmq4: setup ## run the tests that use the broker with RabbitMQ 4
-	@$(SERVICES) run --rabbitmq4 -- $(VENV)/pytest -n $(WORKERS) --dist loadgroup tests/broker tests/integration tests/field $(TESTS)
+	@$(SERVICES) run --rabbitmq4 -- $(VENV)/pytest $(PARALLEL) tests/broker tests/integration tests/field $(TESTS)
 
 test-upgrade: setup ## run the integration tests of the previous release on this schema, with members of both releases
 	@$(VENV)/python tests/previous.py .rota/previous

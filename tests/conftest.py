@@ -2,6 +2,7 @@
 
 - `store_url` and `broker_url` are a migrated database and a vhost without messages, for one test. `make_database` and `make_vhost`
   create more of them.
+- `mariadb_url` is a database on the one MariaDB server of a run.
 - `node` is a broker that tests may stop, crash, freeze and starve. `node_url` is a clean vhost on it.
 - `make_postgres` and `make_rabbitmq` start servers that belong to one test.
 
@@ -16,23 +17,27 @@ import os
 import secrets
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import closing
+from collections.abc import Callable, Generator, Iterator
+from contextlib import AbstractContextManager, closing
+from functools import cache
 from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import unquote, urlsplit
 
 import psycopg
 import pytest
+import typer
 from hypothesis import HealthCheck, Phase, settings
 from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, process
-from servers.databases import create_database, drop_database
+from servers.databases import Connection, create_database, drop_database
 from servers.management import Management
 from servers.postgres import quick_verifier
 from servers.rabbitmq4 import RabbitMQ4
 from servers.services import Urls
 
-from tests import trust
+from tests import schedule, trust
+from tests.sql_servers import database_on, one_default_tls_context
+from tests.time_report import TimeReport
 from tests.vhosts import Vhosts
 from tests.waiting import BOUND
 
@@ -57,11 +62,34 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--quick", action="store_true", help="only the tests that need no server and are not marked `slow`"
     )
+    parser.addoption("--repeats", choices=("no", "too", "only"), default="no", help="run the tests marked `repeat`")
+    parser.addoption("--time-report", action="store_true", help="end with where the time went")
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("time_report"):
+        config.pluginmanager.register(TimeReport())
     # On SIGTERM, fixtures are torn down as on Ctrl-C.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    gc.disable()  # imports leave little garbage
+    try:
+        return (yield)
+    finally:
+        gc.freeze()  # otherwise each full collection walks through all tests and modules
+        gc.enable()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    schedule.select(config, items)
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> schedule.ByFile | None:
+    return schedule.ByFile(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -78,6 +106,14 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 
     asyncio.run(bounded())
     return True
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _one_command_line() -> Iterator[None]:
+    """Lets Typer's `CliRunner` build the commands of an app once. That takes longer than most commands run."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("typer.testing._get_command", cache(typer.main.get_command))
+        yield
 
 
 @pytest.fixture
@@ -115,16 +151,25 @@ class MakeDatabase(Protocol):
 
 
 @pytest.fixture(scope="session")
-def database_prefix(services: Urls) -> Iterator[str]:
-    """The prefix of this session's databases. Databases that dead sessions left behind are dropped."""
+def administrator(services: Urls) -> Iterator[Connection]:
+    """A connection to the shared server, whose name is the prefix of this session's databases.
+
+    Databases that dead sessions left behind are dropped.
+    """
     prefix = f"rota_test_{secrets.token_hex(4)}"
     with psycopg.connect(services.store, autocommit=True, application_name=prefix) as connection:
         for (name,) in connection.execute(
             "SELECT d.datname FROM pg_database d WHERE d.datname ~ '^rota_test_[0-9a-f]{8}_' AND NOT EXISTS"
             " (SELECT FROM pg_stat_activity a WHERE a.application_name = substr(d.datname::text, 1, 18))"
         ).fetchall():
-            drop_database(services.store, name)
-        yield prefix
+            drop_database(services.store, name, connection)
+        yield connection
+
+
+@pytest.fixture(scope="session")
+def database_prefix(administrator: Connection) -> str:
+    """The prefix of this session's databases."""
+    return administrator.info.parameter_status("application_name")
 
 
 def create_roles(url: str, shared: str | None = None) -> None:
@@ -165,7 +210,7 @@ def grant_rights(url: str) -> None:
     with psycopg.connect(trust.as_role("owner", url)) as connection:
         for kind in ("worker", "client", "reader"):
             for line in trust.grants(kind).splitlines():
-                # The schema of the previous release lacks this table.
+                # Older schemas lack this table.
                 if "rota.need" not in line or connection.execute("select to_regclass('rota.need')").fetchone()[0]:
                     connection.execute(line)
 
@@ -180,45 +225,40 @@ def template_database(services: Urls, database_prefix: str) -> Iterator[str]:
 
 
 @pytest.fixture(scope="session")
-def _database_factory(
-    services: Urls, database_prefix: str, request: pytest.FixtureRequest
-) -> Callable[[bool], tuple[str, str]]:
-    def create(migrated: bool) -> tuple[str, str]:  # noqa: FBT001 - internal to this file
-        name = f"{database_prefix}_{secrets.token_hex(4)}"
-        template = request.getfixturevalue("template_database") if migrated else "template1"
-        url = create_database(services.store, name, template)
-        if migrated:
-            with psycopg.connect(url) as connection:  # a copy has the id of its original
-                connection.execute("update rota.store set id = default")
-        return name, url
+def _databases(
+    services: Urls, administrator: Connection, database_prefix: str, request: pytest.FixtureRequest
+) -> Callable[[], AbstractContextManager[MakeDatabase]]:
+    """A context with a function that creates databases. They are dropped at its end."""
 
-    return create
+    @contextlib.contextmanager
+    def databases() -> Iterator[MakeDatabase]:
+        def make(*, migrated: bool = True) -> str:
+            name = f"{database_prefix}_{secrets.token_hex(4)}"
+            template = request.getfixturevalue("template_database") if migrated else "template1"
+            url = create_database(services.store, name, template, administrator)
+            stack.callback(drop_database, services.store, name, administrator)
+            if migrated:
+                with psycopg.connect(url) as connection:  # a copy has the id of its original
+                    connection.execute("update rota.store set id = default")
+            return url
 
+        with contextlib.ExitStack() as stack:
+            yield make
 
-def make_databases(services: Urls, create: Callable[[bool], tuple[str, str]]) -> Iterator[MakeDatabase]:
-    """Yields a function that creates databases, and drops them afterwards."""
-    names: list[str] = []
-
-    def make(*, migrated: bool = True) -> str:
-        name, url = create(migrated)
-        names.append(name)
-        return url
-
-    yield make
-    for name in names:
-        drop_database(services.store, name)
+    return databases
 
 
 @pytest.fixture
-def make_database(services: Urls, _database_factory: Callable[[bool], tuple[str, str]]) -> Iterator[MakeDatabase]:
+def make_database(_databases: Callable[[], AbstractContextManager[MakeDatabase]]) -> Iterator[MakeDatabase]:
     """Creates a clean database, migrated or empty, and returns its URL. It is dropped after the test."""
-    yield from make_databases(services, _database_factory)
+    with _databases() as make:
+        yield make
 
 
 @pytest.fixture(scope="module")
-def module_store_url(services: Urls, _database_factory: Callable[[bool], tuple[str, str]]) -> Iterator[str]:
+def module_store_url(_databases: Callable[[], AbstractContextManager[MakeDatabase]]) -> Iterator[str]:
     """The URL of a migrated database that a module's read-only tests share."""
-    for make in make_databases(services, _database_factory):
+    with _databases() as make:
         yield make()
 
 
@@ -238,6 +278,28 @@ def empty_store_url(make_database: MakeDatabase) -> str:
 def database(store_url: str) -> str:
     """Another name for `store_url`."""
     return store_url
+
+
+# MariaDB
+
+
+@pytest.fixture(scope="session")
+def mariadb_server() -> Iterator[str]:
+    """The URL of the MariaDB server that all test processes share, or of the MySQL server in ROTA_TEST_MYSQL."""
+    with contextlib.ExitStack() as stack:
+        try:
+            url = os.environ.get("ROTA_TEST_MYSQL") or stack.enter_context(Services(ROOT).use_mariadb())
+        except (Missing, NotReady) as error:
+            missing(error)
+        stack.enter_context(one_default_tls_context())
+        yield url
+
+
+@pytest.fixture(scope="module")
+def mariadb_url(mariadb_server: str) -> Iterator[str]:
+    """The URL of an empty database there, which the tests of a module share."""
+    with database_on(mariadb_server) as url:
+        yield url
 
 
 # RabbitMQ
@@ -349,42 +411,23 @@ def node(_node: RabbitMQ, node_url: str) -> Iterator[RabbitMQ]:
     _node.start()
 
 
-# The rabbitmqctl commands that raise and clear each alarm of a node.
+# The calls behind `rabbitmqctl set_vm_memory_high_watermark` and `set_disk_free_limit`, each with a value that raises the node's
+# alarm and one that clears it.
 ALARMS = {
-    "memory": (("set_vm_memory_high_watermark", "0.0000001"), ("set_vm_memory_high_watermark", "absolute", "1GB")),
-    "disk": (("set_disk_free_limit", "1000000000000000"), ("set_disk_free_limit", "50MB")),
+    "memory": ("vm_memory_monitor:set_vm_memory_high_watermark", "0.0000001", "{absolute, 1000000000}"),
+    "disk": ("rabbit_disk_monitor:set_disk_free_limit", "1000000000000000", "50000000"),
 }
 
 
 @contextlib.contextmanager
 def low_on(resource: str, node: RabbitMQ) -> Iterator[None]:
     """Raises the node's alarm for "memory" or "disk", during which it accepts no publishes."""
-    raise_alarm, clear_alarm = ALARMS[resource]
-    node.ctl(*raise_alarm)
+    call, low, enough = ALARMS[resource]
+    node.eval(f"{call}({low}).")
     try:
         yield
     finally:
-        node.ctl(*clear_alarm)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if config.getoption("quick"):
-        config.hook.pytest_deselected(items=[item for item in items if not is_quick(item)])
-        items[:] = filter(is_quick, items)
-    for item in items:
-        if (
-            "node" in item.fixturenames
-        ):  # in one xdist process, because more nodes take longer to start than the tests run
-            item.add_marker(pytest.mark.xdist_group("node"))
-
-
-def is_quick(item: pytest.Item) -> bool:
-    return not ({"services", "make_postgres"} & {*item.fixturenames} or item.get_closest_marker("slow"))
-
-
-def pytest_collection_finish() -> None:
-    gc.freeze()  # otherwise each full collection walks through all tests and modules
+        node.eval(f"{call}({enough}).")
 
 
 @pytest.fixture

@@ -1,74 +1,72 @@
-"""Starts `rota` as a fork of a process that has already imported it. The imports cost more than most tests do.
+"""Starts `rota` and `python` as forks of a process that has already imported Rota. The imports cost more than most tests do.
 
-A fork is a real process with its own environment, files, signals and exit. Only its start differs. So the tests of the first pages,
-deploys, upgrades, `rota dev`, chaos and fuzz start the installed program. With ROTA_TEST_FORK=0, all tests do.
+A fork is a real process with its own environment, files, signals and exit. Only its start differs, and short commands do not free
+their modules at the end. So the tests of the first pages, of the compose file's commands and of imports start the installed
+program. With ROTA_TEST_FORK=0, all tests do.
 
-As a script, this file is the parent of the forks. It ends with its standard input, a socket to the test process.
+`start` and `run` return the fork itself. `program("rota")` is a stand-in for `subprocess` and for shells: it starts a fork, passes
+signals on, and ends as the fork does. `fork_server.py` is the parent of the forks.
 """
 
 from __future__ import annotations
 
 import atexit
-import gc
-import importlib
-import json
+import marshal
 import os
-import runpy
 import select
+import shutil
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
-import threading
-from contextlib import suppress
-from functools import cache
+import weakref
+from functools import cached_property
 from pathlib import Path
-from typing import IO, Any, NoReturn
+from typing import IO, Any
+
+from tests.waiting import BOUND
 
 ROTA = str(Path(sys.executable).parent / "rota")
+PYTHON = str(Path(ROTA).with_name("python"))
 ENABLED = os.environ.get("ROTA_TEST_FORK") != "0"
-PRELOADED = """
-rota.cli.main rota.cli.commands.doctor_checks rota.sched.client.client rota.sched.scheduler.service rota.workers.service rota.workers.worker_processes
-rota.sched.store.postgres.store rota.sched.broker.rabbitmq sqlalchemy.dialects.postgresql.psycopg sqlalchemy.ext.asyncio
-croniter rich.console rich.table
-"""
-AT_START = ("LD_", "LANG", "LC_", "TZ", "PYTHON")
-"""Prefixes of variables that only a new interpreter obeys."""
-LONGEST = 1 << 17
-"""The longest message between the processes, in bytes."""
 STAND_IN = """#!{python} -IS
-import json, os, signal, socket, sys
-if sys.argv[1:2] == ["dev"]:  # it starts its own interpreter again
-    os.execv({rota!r}, [{rota!r}, *sys.argv[1:]])
-status, there = socket.socketpair(type=socket.SOCK_SEQPACKET)
-order = json.dumps([[{rota!r}, *sys.argv[1:]], dict(os.environ), os.getcwd()]).encode()
-socket.send_fds(socket.socket(fileno={parent}), [order], [there.fileno(), 0, 1, 2])
-there.close()
-pid = int(status.recv(20))
-for each in signal.SIGTERM, signal.SIGINT:
-    signal.signal(each, lambda number, _: os.kill(pid, number))
-code = int(status.recv(20))
-os._exit(code if code >= 0 else 128 - code)
+import _signal, _socket, marshal, os, sys
+args, server = [{program!r}, *sys.argv[1:]], _socket.socket(_socket.AF_UNIX, _socket.SOCK_SEQPACKET)
+server.connect({address!r})
+files = b"".join(file.to_bytes(4, sys.byteorder) for file in range(3))
+order = marshal.dumps((args, dict(os.environ), os.getcwd(), True))
+if len(order) < 100_000:
+    server.sendmsg([order], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, files)])
+if len(order) >= 100_000 or not (pid := int(server.recv(20))):
+    os.execv(args[0], args)
+for each in _signal.SIGTERM, _signal.SIGINT, _signal.SIGHUP:
+    _signal.signal(each, lambda number, _: os.kill(pid, number))
+if (code := int(server.recv(20))) < 0:
+    if -code != _signal.SIGKILL:
+        _signal.signal(-code, _signal.SIG_DFL)
+    os.kill(os.getpid(), -code)
+os._exit(code)
 """
+DJANGO_MODULES = """
+django.contrib.auth django.core.checks django.core.mail django.core.management.commands.shell django.db.backends.postgresql
+django.db.migrations django.db.models django.forms django.http django.template django.test django.urls
+"""
+_ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+"""The environment before any test has changed it."""
 
 
 class Fork:
     """A process with the methods of `subprocess.Popen` that tests use."""
 
-    def __init__(self, args: list[str], env: dict[str, str], out: IO[bytes], err: IO[bytes]) -> None:
-        self.args = args
+    def __init__(self, args: list[str], pid: int, status: socket.socket) -> None:
+        self.args, self.pid, self._status = args, pid, status
         self.returncode: int | None = None
-        self._status, there = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        with there, Path(os.devnull).open("rb") as nothing:
-            order = json.dumps([args, env, str(Path.cwd())]).encode()
-            socket.send_fds(_parent()[0], [order], [file.fileno() for file in (there, nothing, out, err)])
-        self.pid = int(self._status.recv(LONGEST))
+        weakref.finalize(self, status.close)
 
     def poll(self, timeout: float | None = 0) -> int | None:
         if self.returncode is None and select.select([self._status], [], [], timeout)[0]:
-            with self._status:
-                self.returncode = int(self._status.recv(LONGEST))
+            self.returncode = int(self._status.recv(20, socket.MSG_PEEK))  # other threads may wait for it, too
         return self.returncode
 
     def wait(self, timeout: float | None = None) -> int:
@@ -90,110 +88,96 @@ class Fork:
 Process = Fork | subprocess.Popen[bytes]
 
 
-def start(args: list[str], env: dict[str, str], out: IO[bytes], err: IO[bytes]) -> Process:
-    """Starts a program: as a fork if it is `rota`, and if a new interpreter would behave in the same way."""
-    if args[0] == ROTA and ENABLED:
-        _, started_with, imported = _parent()
-        folders = filter(None, env.get("PYTHONPATH", "").split(os.pathsep))
-        replaced = {path.stem for folder in folders for path in Path(folder).glob("*")} & imported
-        if _at_start(env) == started_with and not replaced:
-            return Fork(args, env, out, err)
-    return subprocess.Popen(args, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=err)
+class Forks:
+    """The forks of the environment whose programs are in `installed`. Their parent imports Rota and the modules `more`."""
+
+    def __init__(self, installed: Path, *more: str) -> None:
+        self._installed, self._more = installed, more
+
+    def program(self, name: str) -> str:
+        """The path of the stand-in for `rota` or `python`."""
+        return str((self._folder if ENABLED else self._installed) / name)
+
+    def start(
+        self,
+        args: list[str],
+        env: dict[str, str],
+        out: IO[bytes],
+        err: IO[bytes],
+        *,
+        cwd: Path | None = None,
+        session: bool = False,
+    ) -> Process:
+        """Starts a program: as a fork, if a new interpreter would behave in the same way. `session` gives it a session of its own."""
+        args = [*map(str, args)]
+        if ENABLED and Path(args[0]).parent == self._installed:
+            status = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+            status.connect(str(self._folder / "socket"))
+            with Path(os.devnull).open("rb") as nothing:
+                order = marshal.dumps((args, dict(env), str(cwd or Path.cwd()), session))
+                socket.send_fds(status, [order], [file.fileno() for file in (nothing, out, err)])
+            if pid := int(status.recv(20)):
+                return Fork(args, pid, status)
+            status.close()
+        files = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": err}
+        return subprocess.Popen(args, env=env, cwd=cwd, start_new_session=session, **files)
+
+    def run(
+        self, args: list[str], env: dict[str, str] = os.environ, *, cwd: Path | None = None
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs a program as `start` does, and returns its exit code and output."""
+        with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+            process = self.start(args, env, out, err, cwd=cwd)
+            try:
+                code = process.wait(5 * BOUND)
+            finally:
+                process.kill()
+                process.wait()
+            out.seek(0), err.seek(0)
+            return subprocess.CompletedProcess(args, code, out.read().decode(), err.read().decode())
+
+    @cached_property
+    def _folder(self) -> Path:
+        """Starts the parent of the forks. Returns the folder with its socket and the stand-ins, which only this user can enter."""
+        folder, python = Path(tempfile.mkdtemp(prefix="rota-forks-")), self._installed / "python"
+        address = str(folder / "socket")
+        for name in ("rota", "python"):
+            text = STAND_IN.format(python=python, program=str(self._installed / name), address=address)
+            (folder / name).write_text(text, encoding="utf-8")
+            (folder / name).chmod(0o700)
+        with _listening(address) as listener:
+            command = [python, "-P", Path(__file__).with_name("fork_server.py"), str(listener.fileno()), *self._more]
+            parent = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[listener.fileno()], env=_ENVIRONMENT)
+        atexit.register(lambda: (parent.terminate(), parent.communicate(), shutil.rmtree(folder, ignore_errors=True)))
+        return folder
 
 
-def for_shells(folder: Path) -> tuple[int, ...]:
-    """Writes a program `rota` into a folder, which starts a fork and passes signals on. Returns the files that it has to inherit."""
-    if not ENABLED:
-        return ()
-    parent = _parent()[0].fileno()
-    (folder / "rota").write_text(STAND_IN.format(python=sys.executable, rota=ROTA, parent=parent), encoding="utf-8")
-    (folder / "rota").chmod(0o755)
-    return (parent,)
+def _listening(address: str) -> socket.socket:
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    listener.bind(address)
+    listener.listen()
+    return listener
 
 
-def run(args: list[str], env: dict[str, str]) -> subprocess.CompletedProcess[str]:
-    """Runs a program as `start` does, and returns its exit code and output."""
-    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
-        code = start(args, env, out, err).wait()
-        out.seek(0), err.seek(0)
-        return subprocess.CompletedProcess(args, code, out.read().decode(), err.read().decode())
+_ENVIRONMENTS: dict[Path, Forks] = {}
 
 
-def _at_start(env: Any) -> dict[str, str]:
-    return {name: value for name, value in env.items() if name.startswith(AT_START) and name != "PYTHONPATH"}
+def add(installed: Path, *more: str) -> Forks:
+    """Lets `start` and `run` fork the programs of an environment."""
+    _ENVIRONMENTS[installed] = Forks(installed, *more)
+    return _ENVIRONMENTS[installed]
 
 
-_ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-"""The environment before any test has changed it."""
+def start(args: list[str], *more: Any, **options: Any) -> Process:
+    """`Forks.start` of the program's environment."""
+    return _ENVIRONMENTS.get(Path(args[0]).parent, _OWN).start(args, *more, **options)
 
 
-@cache
-def _parent() -> tuple[socket.socket, dict[str, str], set[str]]:
-    """Starts the parent of the forks. Returns its socket, its variables of AT_START, and the modules that it has imported."""
-    here, there = socket.socketpair(type=socket.SOCK_SEQPACKET)
-    with there:
-        process = subprocess.Popen([sys.executable, "-P", __file__], stdin=there, env=_ENVIRONMENT)
-    atexit.register(lambda: (here.shutdown(socket.SHUT_RDWR), here.close(), process.wait()))
-    return here, _at_start(_ENVIRONMENT), {"sitecustomize", *json.loads(here.recv(LONGEST))}
+def run(args: list[str], *more: Any, **options: Any) -> subprocess.CompletedProcess[str]:
+    """`Forks.run` of the program's environment."""
+    return _ENVIRONMENTS.get(Path(args[0]).parent, _OWN).run(args, *more, **options)
 
 
-def _serve() -> tuple[bytes, list[int]]:
-    """Forks for each order. Returns only in the forks, with the order and their standard files."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Ctrl-C, it serves until the tests have ended
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    with socket.socket(fileno=os.dup(0)) as tests:
-        tests.send(json.dumps([name for name in sys.modules if "." not in name]).encode())
-        while True:
-            order, files, *_ = socket.recv_fds(tests, LONGEST, 4)
-            if not order:
-                os._exit(0)
-            if not os.fork():
-                break
-            for file in files:
-                os.close(file)
-    status, *files = files
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    if pid := os.fork():
-        _report(pid, status)
-    os.close(status)
-    return order, files
-
-
-def _report(pid: int, status: int) -> NoReturn:
-    """Sends the id of a fork, and then its exit code. Kills it if nobody listens any more."""
-
-    def kill() -> None:
-        with suppress(OSError):
-            os.read(status, 1)
-        with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
-
-    try:
-        threading.Thread(target=kill).start()
-        with suppress(OSError):
-            os.write(status, b"%d" % pid)
-        os.write(status, b"%d" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
-    finally:
-        os._exit(0)
-
-
-def _become(order: bytes, files: list[int]) -> None:
-    """Gives this fork what a new process would have, and runs the program."""
-    args, env, folder = json.loads(order)
-    for number, file in enumerate(files):
-        os.dup2(file, number)
-        os.close(file)
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    os.chdir(folder)
-    os.environ.clear()
-    os.environ.update(env)
-    sys.path[:0] = [str(Path(ROTA).parent), *filter(None, env.get("PYTHONPATH", "").split(os.pathsep))]
-    sys.argv = args
-    runpy.run_path(ROTA, run_name="__main__")
-
-
-if __name__ == "__main__":
-    for name in PRELOADED.split():
-        importlib.import_module(name)
-    gc.freeze()  # the collector would touch, and so copy, all pages in each fork
-    _become(*_serve())
+_OWN = add(Path(ROTA).parent)
+program = _OWN.program
+with_django = Forks(Path(ROTA).parent, *DJANGO_MODULES.split())

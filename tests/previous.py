@@ -35,8 +35,7 @@ def install(folder: Path) -> None:
     home = folder / ".venv"
     venv.create(home, symlinks=True)
     (packages,) = home.glob("lib/*/site-packages")
-    older = ROOT / ".venv" / "previous"  # `make setup` installs requirements-previous.txt there
-    (packages / "dependencies.pth").write_text(f"{older}\n{sysconfig.get_path('purelib')}", encoding="utf-8")
+    (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"), encoding="utf-8")
     options = ["--quiet", "--no-index", "--no-deps", "--no-build-isolation", "--ignore-installed"]
     subprocess.run([home / "bin" / "python", "-I", "-m", "pip", "install", *options, folder], check=True)
 

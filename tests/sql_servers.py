@@ -1,14 +1,11 @@
-"""A database in MariaDB, or in the MySQL server of ROTA_TEST_MYSQL. Import the fixture into the module that needs it."""
+"""Connections to the servers of the SQL store."""
 
-import os
 import secrets
 from contextlib import contextmanager
 
+import pymysql
 import pytest
 import sqlalchemy as sa
-from servers import MariaDB
-
-from tests.conftest import own
 
 
 def engine_of(url, **options):
@@ -18,12 +15,22 @@ def engine_of(url, **options):
     return sa.create_engine(url.set(drivername=url.drivername + driver), poolclass=sa.NullPool, **options)
 
 
-@pytest.fixture(scope="module")
-def mariadb_url(tmp_path_factory):
-    with contextmanager(own)(MariaDB, tmp_path_factory.mktemp("mariadb")) as start:
-        server, name = sa.make_url(os.environ.get("ROTA_TEST_MYSQL") or start().url), f"rota_{secrets.token_hex(4)}"
-        with engine_of(server).begin() as connection:
-            connection.execute(sa.text(f"create database {name}"))
-        yield server.set(database=name).render_as_string(hide_password=False)
-        with engine_of(server).begin() as connection:
-            connection.execute(sa.text(f"drop database {name}"))
+@contextmanager
+def database_on(server, options=""):
+    """Yields the URL of a new database on a MariaDB or MySQL server, and drops it afterwards."""
+    name, engine = f"rota_{secrets.token_hex(4)}", engine_of(server)
+    with engine.begin() as connection:
+        connection.execute(sa.text(f"create database {name} {options}"))
+    yield sa.make_url(server).set(database=name).render_as_string(hide_password=False)
+    with engine.begin() as connection:
+        connection.execute(sa.text(f"drop database {name}"))
+
+
+@contextmanager
+def one_default_tls_context():
+    """Lets PyMySQL's connections without TLS options share a context. Each would read all certificates of the system again."""
+    create = pymysql.Connection._create_ssl_ctx
+    default = create(None, {})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pymysql.Connection, "_create_ssl_ctx", lambda self, tls: create(self, tls) if tls else default)
+        yield

@@ -11,7 +11,7 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -101,12 +101,13 @@ class Members:
             self._count += 1
             own = dict(env or {})
             with (self.log / f"{kind}-{self._count}.log").open("wb") as log:
-                process = subprocess.Popen(
-                    [ROTA, kind], env={**self.env, **own}, stdout=log, stderr=log, start_new_session=True
-                )
+                process = self._spawn([ROTA, kind], {**self.env, **own}, log)
             member = Member(kind, process, own)
             self.alive.append(member)
             return member
+
+    def _spawn(self, command: list[str], env: dict[str, str], log: IO[bytes]) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(command, env=env, stdout=log, stderr=log, start_new_session=True)
 
     def replace(self, member: Member) -> None:
         """Kill a member (SIGKILL) and start another with the same kind and environment, unless it has already ended."""

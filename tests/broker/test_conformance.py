@@ -4,7 +4,7 @@ import pytest
 from rota.sched.broker import open_broker
 from rota.sched.broker.conformance import *  # noqa: F403
 
-pytestmark = [pytest.mark.empty_vhost, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(params=["local", "rabbitmq"])

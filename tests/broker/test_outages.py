@@ -110,7 +110,7 @@ async def test_a_missing_confirm_ends_the_connection(node, node_url, monkeypatch
 
 @contextlib.asynccontextmanager
 async def alarm(resource: str, node: RabbitMQ) -> AsyncIterator[None]:
-    """Raises an alarm in a thread. On a busy machine, `rabbitmqctl` could take longer than the heartbeat timeout of our links."""
+    """Raises an alarm in a thread. On a busy machine, that could take longer than the heartbeat timeout of our links."""
     with contextlib.ExitStack() as stack:
         await asyncio.to_thread(stack.enter_context, low_on(resource, node))
         yield

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.rabbitmq import Delivery
 
-pytestmark = pytest.mark.empty_vhost
-
 
 class Pair(conformance.Pair):
     """A publisher and a consumer of one vhost."""
@@ -63,6 +61,7 @@ async def cut(management: Any, vhost: str, name: str) -> None:
 # Declaring
 
 
+@pytest.mark.empty_vhost
 async def test_declaring_twice_changes_nothing_and_finds_no_drift(broker_url):
     async with link(broker_url) as one:
         for _ in range(2):
@@ -73,6 +72,7 @@ async def test_declaring_twice_changes_nothing_and_finds_no_drift(broker_url):
         assert one.server.startswith("RabbitMQ ")
 
 
+@pytest.mark.empty_vhost
 async def test_a_queue_that_exists_with_other_arguments_is_reported_and_not_changed(broker_url, management):
     vhost = quote(unquote(urlsplit(broker_url).path[1:]), safe="")
     queues = f"/api/queues/{vhost}"

@@ -12,11 +12,13 @@ import threading
 import time
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, Any
 
 from members import Members
 from plan import ACK_TIMEOUT, LEASE, QUEUES
 from servers import process
+
+from tests import forks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -78,6 +80,9 @@ class Crew(Members):
         member = super().start(kind, env)
         (self.log / f"{member.pid}{PID}").write_text(process.started_at(member.pid) or "", encoding="ascii")
         return member
+
+    def _spawn(self, command: list[str], env: dict[str, str], log: IO[bytes]) -> Any:
+        return forks.start(command, env, log, log, session=True)
 
     def up(self) -> bool:
         """Wait until every process is a live member. A signal before that would end the process without a drain."""

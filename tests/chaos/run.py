@@ -43,6 +43,7 @@ from typing import TYPE_CHECKING, Any
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "compose" / "demo"))
+sys.path.append(str(ROOT))  # last, or `sched` would hide the standard library's
 
 from accounts import Accounts, Acknowledged  # noqa: E402 - found by the line above, as are the others
 from app import service  # noqa: E402

@@ -1,4 +1,4 @@
-"""Half a minute of `make chaos`, without lost jobs or duplicate effects."""
+"""The shortest run of `make chaos`, without lost jobs or duplicate effects."""
 
 import json
 import subprocess
@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 from batches import FAILURES
-from plan import USUAL
+from plan import SHORTEST, USUAL
 from servers import process as processes
+
+from tests.schedule import repeat
 
 RUN = Path(__file__).parent / "run.py"
 ROOT = RUN.parents[2]
 SEED = 1
-pytestmark = pytest.mark.xdist_group("chaos")  # one at a time, because the tests check what a run leaves behind
 BOUND = 600  # seconds; an idle machine with two cores needs about 50
 
 
@@ -35,8 +36,9 @@ def chaos():
         process.communicate()
 
 
-def test_half_a_minute_of_chaos_loses_nothing_and_duplicates_nothing(chaos):
-    process = chaos("--seconds", "30", "--seed", str(SEED))
+@pytest.mark.parametrize("seconds", [SHORTEST, repeat(30)])
+def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds):
+    process = chaos("--seconds", str(seconds), "--seed", str(SEED))
     output, _ = process.communicate(timeout=BOUND)
     assert process.returncode == 0, output
     figures = json.loads(output.splitlines()[-1])

@@ -6,9 +6,10 @@ import pytest
 
 from tests.crossings.machine import cross
 from tests.crossings.model import Finding
+from tests.schedule import repeat
 
-SQLITE = (6, 118, 319, 884, 12260, 13864, 100010, 300013, 300035)
-POSTGRES = (118, 200000, 300033)
+SQLITE = (6, 118, 319, 884, 12260, 13864, repeat(100010), 300013, repeat(300035))
+POSTGRES = (repeat(118), repeat(200000), 300033)
 
 
 @pytest.mark.parametrize("seed", SQLITE)

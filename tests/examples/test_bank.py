@@ -8,6 +8,8 @@ import signal
 import psycopg
 import pytest
 
+from tests.schedule import repeat
+
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("examples")]
 
 CRASH = '''
@@ -53,7 +55,16 @@ def test_its_own_tests_pass(bank):
     bank.run("python", "manage.py", "check", "--fail-level", "WARNING")
 
 
-@pytest.mark.parametrize("moment", ["before the commit", "after the commit"])
+@pytest.mark.parametrize(
+    ("bank", "moment"),
+    [
+        ("servers", "before the commit"),
+        ("dev", "after the commit"),
+        repeat("servers", "after the commit"),
+        repeat("dev", "before the commit"),
+    ],
+    indirect=["bank"],
+)
 def test_a_worker_that_is_killed_after_its_write_credits_the_account_once(bank, moment):
     database = bank.env.get("DATABASE_URL")
     worker = ("python", "manage.py", "rota", "worker" if database else "dev")

@@ -7,6 +7,7 @@ import socket
 import httpx2
 import pytest
 
+from tests.schedule import repeat
 from tests.waiting import BOUND
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("examples"), pytest.mark.empty_vhost]
@@ -21,7 +22,7 @@ def test_mypy_strict_passes(example):
     example("tickets").run("python", "-m", "mypy", "--strict", "tickets", "tests")
 
 
-@pytest.mark.parametrize("stack", ["dev-sqlite", "dev-postgres", "servers"])
+@pytest.mark.parametrize("stack", ["dev-sqlite", repeat("dev-postgres"), "servers"])
 def test_it_sells_tickets(example, request, stack):
     store = "sqlite:///tickets.db" if stack == "dev-sqlite" else request.getfixturevalue("empty_store_url")
     project = example("tickets", ROTA_STORE=store, ROTA_WEB="127.0.0.1:0")

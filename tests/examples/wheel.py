@@ -25,7 +25,8 @@ from pathlib import Path
 import pytest
 import release
 
-from tests.waiting import BOUND, until
+from tests import forks
+from tests.waiting import until
 
 EXAMPLES = release.ROOT / "docs" / "examples"
 _FOREIGN = ("ROTA_", "PYTEST_", "DJANGO_", "PYTHONPATH", "MYPYPATH")
@@ -41,34 +42,23 @@ class Project:
         self.env = own | {"PATH": f"{programs}{os.pathsep}{own['PATH']}", "PYTHONUNBUFFERED": "1"} | env
         self._log = folder.with_suffix(".log")
         self._log.touch()
-        self._started: list[subprocess.Popen] = []
+        self._started: list[forks.Process] = []
 
     def run(self, program: str, *arguments: str, check: bool = True, **env: str) -> subprocess.CompletedProcess[str]:
         """Runs `rota` or `python` to its end. With `check`, it has to succeed."""
-        done = subprocess.run(
-            [self.programs / program, *arguments],
-            cwd=self.folder,
-            env=self.env | env,
-            capture_output=True,
-            text=True,
-            timeout=5 * BOUND,
-            check=False,
-        )
+        done = forks.run([self.programs / program, *arguments], self.env | env, cwd=self.folder)
         assert not (check and done.returncode), done.stdout + done.stderr
         return done
 
-    def start(self, program: str, *arguments: str, pass_fds: tuple[int, ...] = (), **env: str) -> subprocess.Popen:
+    def start(self, program: str, *arguments: str, pass_fds: tuple[int, ...] = (), **env: str) -> forks.Process:
         """Starts `rota` or `python` in a process group of its own, which ends with the test. Its output goes to `log`."""
+        command, env = [self.programs / program, *arguments], self.env | env
         with self._log.open("ab") as log:
-            process = subprocess.Popen(
-                [self.programs / program, *arguments],
-                cwd=self.folder,
-                env=self.env | env,
-                stdout=log,
-                stderr=log,
-                pass_fds=pass_fds,
-                process_group=0,
-            )
+            if pass_fds:
+                files = {"stdout": log, "stderr": log, "pass_fds": pass_fds}
+                process = subprocess.Popen(command, cwd=self.folder, env=env, process_group=0, **files)
+            else:
+                process = forks.start(command, env, log, log, cwd=self.folder, session=True)
         self._started.append(process)
         return process
 
@@ -80,7 +70,7 @@ class Project:
         """Waits as `tests.waiting.until` does, and reports the log."""
         return until(done, event, report=self.log)
 
-    def kill(self, process: subprocess.Popen) -> None:
+    def kill(self, process: forks.Process) -> None:
         """Kills a started process with its children."""
         self._started.remove(process)
         with suppress(ProcessLookupError):
@@ -104,6 +94,7 @@ def installed_wheel(tmp_path_factory) -> Path:
     (packages,) = (folder / "env" / "lib").glob("python*/site-packages")
     (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"), encoding="utf-8")
     assert Path(release.run(python, "-I", "-c", "import rota; print(rota.__file__)").strip()).is_relative_to(packages)
+    forks.add(python.parent, *forks.DJANGO_MODULES.split())
     return python.parent
 
 
@@ -114,7 +105,8 @@ def example(installed_wheel, tmp_path):
 
         def copy(name: str, **env: str) -> Project:
             litter = shutil.ignore_patterns(".*", "__pycache__", "*.db*", "*.sqlite3*")
-            project = Project(installed_wheel, shutil.copytree(EXAMPLES / name, tmp_path / name, ignore=litter), env)
+            folder = shutil.copytree(EXAMPLES / name, tmp_path / name, ignore=litter)
+            project = Project(installed_wheel, folder, env)
             stack.callback(project.close)
             return project
 

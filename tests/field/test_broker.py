@@ -225,12 +225,12 @@ def test_brk_13_runs_for_a_queue_without_a_leader_wait_in_the_store(node, node_u
         with Client.open(fleet.store) as client:
             client.submit(effect.call(key="first"))
             fleet.until("the effect", lambda: fleet.effects("first"))
-            node.ctl("eval", f"ra:stop_server(quorum_queues, {server}).")
+            node.eval(f"ra:stop_server(quorum_queues, {server}).")
             client.submit_many([effect.call(key=f"k{n}") for n in range(50)])
             fleet.until("the runs to be claimed", lambda: fleet.value("select count(*) from rota.run") == 50)
             scheduler.kill()
             scheduler = fleet.start("scheduler")
-            node.ctl("eval", f"ra:restart_server(quorum_queues, {server}).")
+            node.eval(f"ra:restart_server(quorum_queues, {server}).")
         fleet.until("all effects", lambda: fleet.value("select count(*) from demo_effect") == 51)
         fleet.until("all runs to end", lambda: fleet.value("select count(*) from rota.run") == 0)
         assert fleet.value("select count(distinct key) from demo_effect") == 51

@@ -9,12 +9,14 @@ import time
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
 
+import pytest
 from field_app import fails, mends
 from rota import Client
 
 from tests import forks
 from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
+from tests.schedule import repeat
 
 REDRIVING = "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'rota client' and state = 'active'"
 # Slows a portion down to half a second, so that a redrive can be killed in the middle.
@@ -38,8 +40,9 @@ def dead(field):
     return field.value("select count(*) from rota.dead")
 
 
-def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothing(field):
-    """Redrives run in pairs. About twenty are killed in the middle, and the last pair runs to the end.
+@pytest.mark.parametrize("kills", [6, repeat(20)])
+def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothing(field, kills):
+    """Redrives run in pairs. Several are killed in the middle, and the last pair runs to the end.
 
     Without `gone` of REDRIVE (sched/store/postgres/jobs/redrive.py), redriven runs stay dead and are redriven again.
     """
@@ -53,7 +56,7 @@ def test_dlq_07_redrives_that_are_killed_or_run_at_the_same_time_duplicate_nothi
     field.open("mended")
     field.db.execute(SLOW)
     killed = 0
-    while killed < 20:
+    while killed < kills:
         pair = [start_redrive(field, name) for name in "ab"]
         field.until("a redrive to begin", lambda: field.value(REDRIVING) or None not in [p.poll() for p in pair])  # noqa: B023
         for process in pair:

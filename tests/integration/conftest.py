@@ -47,6 +47,8 @@ class Fleet:
     """
 
     program: tuple[str, ...] = (ROTA,)
+    launcher: Any = forks
+    """The `Forks` that start `program`."""
 
     def __init__(self, store: str, broker: str, logs: Path) -> None:
         self.store = store
@@ -76,7 +78,7 @@ class Fleet:
     def start(self, kind: str, *options: str) -> forks.Process:
         path, env = self.logs / f"{kind}-{len(self.members)}.log", self.env_of(kind)
         with path.open("wb") as log:
-            member = forks.start([*self._program_of(kind), kind, *options], env, log, log)
+            member = self.launcher.start([*self._program_of(kind), kind, *options], env, log, log)
         self.members.append(member)
         self._log_paths[member.pid] = path
         return member
@@ -119,7 +121,7 @@ class Fleet:
                 self._backdate(gone)
 
     def rota(self, *args: str, code: int = 0) -> str:
-        done = forks.run([*self.program, *args], self.env)
+        done = self.launcher.run([*self.program, *args], self.env)
         assert done.returncode == code, f"{args}: {done.returncode}, {done.stdout} {done.stderr}"
         return done.stdout if code == 0 else done.stderr
 

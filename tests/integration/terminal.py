@@ -10,8 +10,8 @@ import subprocess
 import termios
 import threading
 
+from tests import forks
 from tests.conftest import BOUND
-from tests.integration.conftest import ROTA
 
 
 class Terminal:
@@ -22,7 +22,9 @@ class Terminal:
         fcntl.ioctl(self._inner, termios.TIOCSWINSZ, struct.pack("HHHH", 30, 100, 0, 0))
         self.before = self.settings()
         ends = {"stdin": self._inner, "stdout": self._inner, "stderr": self._inner}
-        self.process = subprocess.Popen([ROTA, *command], env={**env, "TERM": "xterm-256color"}, **ends)
+        self.process = subprocess.Popen(
+            [forks.program("rota"), *command], env={**env, "TERM": "xterm-256color"}, **ends
+        )
         self.drawn = b""
         threading.Thread(target=self._read, daemon=True).start()
 

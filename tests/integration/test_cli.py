@@ -17,8 +17,8 @@ from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from typer.testing import CliRunner
 
+from tests import forks
 from tests.conftest import BOUND
-from tests.integration.conftest import ROTA
 from tests.integration.terminal import Terminal
 from tests.waiting import until
 
@@ -427,7 +427,7 @@ def test_a_discard_records_its_user_and_its_reason_in_history(rota, dead):
 
 def test_an_interrupted_redrive_prints_its_count_and_can_be_continued(rota, dead, store_url):
     dead(3000)
-    command = [ROTA, "redrive", "--all", "--json", "--store", store_url]
+    command = [forks.program("rota"), "redrive", "--all", "--json", "--store", store_url]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as redrive:
         redrive.stdout.readline()
         redrive.send_signal(signal.SIGINT)
@@ -470,7 +470,7 @@ def test_a_store_without_schema_exits_3_and_migrate_fixes_it(empty_store_url):
 
 
 def test_top_prints_the_status_repeatedly_as_json(rota, store_url):
-    command = [ROTA, "top", "--json", "--interval", "0.1", "--store", store_url]
+    command = [forks.program("rota"), "top", "--json", "--interval", "0.1", "--store", store_url]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as top:
         lines = [json.loads(top.stdout.readline()) for _ in range(2)]
         top.kill()

@@ -15,8 +15,8 @@ from rota import Client
 from rota.sched.base.errors import RotaError
 from rota.sched.model.job import Call
 
-from tests.conftest import BOUND, ROOT
-from tests.sql_servers import mariadb_url  # noqa: F401
+from tests import forks
+from tests.conftest import BOUND
 from tests.waiting import until
 
 pytestmark = pytest.mark.empty_vhost
@@ -65,8 +65,8 @@ class Dev:
 
     def start(self):
         with (self.folder / "log").open("ab") as log:
-            command = [str(ROOT / ".venv/bin/rota"), "dev", "shop.py"]
-            self.process = subprocess.Popen(command, cwd=self.folder, env=self.env, stdout=log, stderr=log)
+            command = [forks.ROTA, "dev", "shop.py"]
+            self.process = forks.start(command, self.env, log, log, cwd=self.folder)
 
     def logged(self, text):
         return text in (self.folder / "log").read_text()
@@ -94,7 +94,7 @@ def dev(tmp_path):
 
 def test_a_job_runs_and_is_shown(dev):
     """The commands find the store of `rota dev` in the current folder."""
-    submit = [str(ROOT / ".venv/bin/rota"), "submit", "write", "--args", '{"key": 7}']
+    submit = [forks.program("rota"), "submit", "write", "--args", '{"key": 7}']
     subprocess.run(submit, cwd=dev.folder, env=dev.env, check=True, stdout=subprocess.DEVNULL)
     dev.until(lambda: dev.logged("write(key=7)  succeeded"))
     assert dev.value("select count(*) from effect") == 1
@@ -240,7 +240,7 @@ def test_it_runs_without_the_console_if_a_package_is_missing(tmp_path, module):
 
 def test_a_missing_file_is_refused(tmp_path):
     done = subprocess.run(
-        [str(ROOT / ".venv/bin/rota"), "dev", "none.py"], cwd=tmp_path, capture_output=True, text=True, check=False
+        [forks.program("rota"), "dev", "none.py"], cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert done.returncode == 2
     assert "there is no file none.py" in done.stderr
@@ -260,7 +260,7 @@ def test_a_file_in_a_package_has_the_handlers_of_the_other_modules(tmp_path, ini
     for name, text in (files | ({"__init__.py": ""} if init else {})).items():
         (tmp_path / "shop" / name).write_text(text)
     env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")}
-    command = [str(ROOT / ".venv/bin/rota"), "dev", "shop/background.py"]
+    command = [forks.program("rota"), "dev", "shop/background.py"]
     with (
         (tmp_path / "log").open("ab") as log,
         subprocess.Popen(command, cwd=tmp_path, env=env, stdout=log, stderr=log) as dev,

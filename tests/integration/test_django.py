@@ -13,6 +13,7 @@ import pytest
 from rota import Client
 from rota.sched.model.job import Call
 
+from tests import forks
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
 
@@ -23,13 +24,11 @@ MANAGE = [sys.executable, str(HERE / "django_shop" / "manage.py")]
 class DjangoFleet(Fleet):
     """Members and commands that `manage.py` starts, with the setting ROTA of the project."""
 
-    program = (*MANAGE, "rota")
+    program, launcher = (*MANAGE, "rota"), forks.with_django
 
     def run(self, code):
         """Runs code in Django's shell."""
-        done = subprocess.run(
-            [*MANAGE, "shell", "-v0", "-c", code], env=self.env, capture_output=True, text=True, check=False
-        )
+        done = self.launcher.run([*MANAGE, "shell", "-v0", "-c", code], self.env)
         assert done.returncode == 0, done.stderr
         return done.stdout
 

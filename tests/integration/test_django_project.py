@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import sqlite3
-import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -16,7 +15,7 @@ import pytest
 from rota import Client, RunFailed
 from rota.sched.model.job import Call
 
-from tests import trust
+from tests import forks, trust
 from tests.conftest import BOUND
 from tests.integration.conftest import Fleet
 from tests.waiting import until
@@ -38,15 +37,7 @@ class Till:
         }
 
     def manage(self, *words, code=0, **env):
-        done = subprocess.run(
-            [*DJANGO, *words],
-            env=self.env | env,
-            cwd=self.folder,
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=BOUND,
-        )
+        done = forks.with_django.run([*DJANGO, *words], self.env | env, cwd=self.folder)
         assert done.returncode == code, done.stdout + done.stderr
         return done.stdout + done.stderr
 
@@ -153,7 +144,7 @@ def running(request, tmp_path_factory):
     till.log = till.folder / "dev.log"
     with till.log.open("w") as log, Client.open(till.store) as till.client:
         env = till.env | {"ROTA_WEB": "127.0.0.1:0", "ROTA_LEASE": "60"}
-        process = subprocess.Popen([*DJANGO, "rota", "dev"], env=env, cwd=till.folder, stdout=log, stderr=log)
+        process = forks.with_django.start([*DJANGO, "rota", "dev"], env, log, log, cwd=till.folder)
         try:
             until(lambda: till.client.run(till.client.store.handlers()), "the handlers", report=till.log.read_text)
             yield till

@@ -141,7 +141,7 @@ def test_transaction_ids_are_reported_long_before_they_run_out(age, state):
 @pytest.mark.parametrize("resource", ALARMS)
 def test_an_alarm_of_the_broker_is_named(store_url, node, node_url, resource):
     with low_on(resource, node):
-        until(lambda: resource in node.ctl("eval", "rabbit_alarm:get_alarms()."), "the alarm")
+        until(lambda: resource in node.eval("rabbit_alarm:get_alarms()."), "the alarm")
         failed = [check for check in examine(Settings(store=store_url, broker=node_url)) if check.state == "failed"]
     (alarm,) = [check for check in failed if check.name not in {"no_scheduler", "no_worker"}]
     assert alarm.text.startswith(f"RabbitMQ has a {resource} alarm")

@@ -12,9 +12,8 @@ from app import broken, effect, flaky_effect, slow_effect
 from rota import Client
 from rota.sched.gateway import schemas
 
-from tests import trust
+from tests import forks, trust
 from tests.conftest import BOUND
-from tests.integration.conftest import ROTA
 
 HISTORY = """
 select 'run.' || outcome, job_id::text, fence from rota.history where claimed_at is not null
@@ -124,7 +123,7 @@ def test_the_command_shows_switches_and_follows_events(fleet):
     assert "run.failed     on" in fleet.rota("events", "--on", "run.failed")
     with (
         subprocess.Popen(
-            [ROTA, "events", "--follow", "run.failed", "run.succeeded", "--queue", "demo", "--json"],
+            [forks.program("rota"), "events", "--follow", "run.failed", "run.succeeded", "--queue", "demo", "--json"],
             env=fleet.env,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

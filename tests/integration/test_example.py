@@ -21,7 +21,7 @@ from rota.sched.base.errors import RotaError
 from rota.sched.store import open_store
 from sqlalchemy.orm import Session
 
-from tests import trust
+from tests import forks, trust
 from tests.conftest import BOUND, ROOT
 from tests.integration.conftest import ROTA
 from tests.waiting import until
@@ -76,11 +76,11 @@ def members(tmp_path, monkeypatch, partners):
     monkeypatch.syspath_prepend(str(folder))
     monkeypatch.setenv("SHOP_SERVICES", f"http://127.0.0.1:{partners.server.server_port}")
     monkeypatch.setenv("PYTHONPATH", str(folder))
-    started: list[subprocess.Popen[bytes]] = []
+    started: list[forks.Process] = []
 
-    def start(*command: str, **env: str) -> subprocess.Popen[bytes]:
+    def start(*command: str, **env: str) -> forks.Process:
         with (tmp_path / "log").open("ab") as log:
-            process = subprocess.Popen([ROTA, *command], cwd=folder, env=os.environ | env, stdout=log, stderr=log)
+            process = forks.start([ROTA, *command], os.environ | env, log, log, cwd=folder)
         started.append(process)
         return process
 
@@ -186,7 +186,7 @@ def installed(folder):
 def test_django_and_node_submit_jobs(store, members, partners):
     with Client.open(store) as client, psycopg.connect(store, autocommit=True) as database:
         database.execute((members.folder / "tables.sql").read_text())
-        subprocess.run([sys.executable, "-c", DJANGO], cwd=members.folder, check=True, timeout=BOUND)
+        subprocess.run([forks.program("python"), "-c", DJANGO], cwd=members.folder, check=True, timeout=BOUND)
         members.until(lambda: database.execute("select state from purchase where id = 3").fetchone() == ("invoiced",))
 
         if not installed(members.folder):

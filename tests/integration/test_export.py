@@ -14,7 +14,7 @@ from rota.sched.model.attempts import End
 from rota.sched.store.postgres.upkeep.drop_old_history import _note
 from typer.testing import CliRunner
 
-from tests.integration.conftest import ROTA
+from tests import forks
 
 DAY = "2026-11-02"
 TABLE = "rota.history_20261102"
@@ -127,7 +127,9 @@ def test_an_export_of_today_warns_that_the_day_is_not_over(rota, house, tmp_path
 
 def test_an_export_to_stdout_writes_its_summary_to_stderr(store_url, day):
     done = subprocess.run(
-        [ROTA, "export", "--store", store_url, "--day", day, "--out", "-", "--json"], capture_output=True, check=True
+        [forks.program("rota"), "export", "--store", store_url, "--day", day, "--out", "-", "--json"],
+        capture_output=True,
+        check=True,
     )
     assert len(gzip.decompress(done.stdout).splitlines()) == 5000
     assert json.loads(done.stderr)["sha256"] == hashlib.sha256(done.stdout).hexdigest()

@@ -13,6 +13,7 @@ from rota import Client
 from rota.sched.base.errors import RunFailed
 from rota.sched.model.job import Call
 
+from tests import forks
 from tests.conftest import BOUND
 from tests.forks import ROTA
 from tests.integration.conftest import Fleet
@@ -159,7 +160,7 @@ def test_rota_dev_outlives_exits_and_forks_and_logs_in_isolated_handlers(tmp_pat
     log = tmp_path / "app.log"
     env = {name: value for name, value in os.environ.items() if not name.startswith("ROTA_")}
     env |= {"PYTHONPATH": str(Path(__file__).parent), "ORDINARY_LOG": str(log)}
-    command = [ROTA, "dev", "ordinary_app:app", "--log-level", "info"]
+    command = [forks.program("rota"), "dev", "ordinary_app:app", "--log-level", "info"]
     with subprocess.Popen(command, cwd=tmp_path, env=env, stdout=subprocess.DEVNULL) as dev:
         try:
             until(lambda: log.exists() and "queues ordinary" in log.read_text())

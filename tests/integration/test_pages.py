@@ -43,6 +43,8 @@ from sqlalchemy import text
 from tests import forks, trust
 from tests.conftest import BOUND
 from tests.integration.conftest import ROTA
+from tests.schedule import repeat
+from tests.typecheck import mypy
 from tests.waiting import until
 
 if TYPE_CHECKING:
@@ -57,6 +59,8 @@ BLOCK = re.compile(r"^(?:<!-- test: (until|skip) (.+?) -->\n+)?^```(\w*)\n(.*?)^
 FILE = re.compile(r"# ([\w/]+\.\w+)\n")
 BLOCK_BOUND = 6 * BOUND
 """Seconds after which a block counts as hung. A block can be a whole suite of tests, which shares the processor with this one."""
+SAMPLES = {"docs/contributing/stores.md": "-k 'claimed_once or fence or dry_run'"}
+"""Options for the `pytest` of pages that would repeat a whole suite."""
 TOOLS = {"jq": install.jq_bin, "pg_dump": install.postgres_bin}
 
 
@@ -74,9 +78,7 @@ class Shell:
 
     def __init__(self, folder: Path, *, fork: bool = False) -> None:
         self._folder = folder
-        self._programs = folder / ".bin"
-        self._programs.mkdir(exist_ok=True)
-        self._files = forks.for_shells(self._programs) if fork else ()
+        self._programs = Path(forks.program("rota") if fork else ROTA).parent
         self._log = folder / ".log"
         self._groups: list[int] = []
 
@@ -87,7 +89,6 @@ class Shell:
                 ["bash", "-euo", "pipefail", "-c", commands],
                 cwd=self._folder,
                 env={**os.environ, "PATH": f"{self._programs}{os.pathsep}{os.environ['PATH']}"},
-                pass_fds=self._files,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -164,10 +165,8 @@ def owner_url(store_url: str) -> str:
 
 def check(language: str, code: str, where: str) -> None:
     if language == "python":
-        # Type checkers do not follow the editable install.
-        subprocess.run([sys.executable, ROOT / "tools/package_view.py", ".view"], check=True)
-        mypy = ["mypy", "--check-untyped-defs", "--follow-imports=silent", "--follow-untyped-imports", "-c", code]
-        assert subprocess.run(mypy, env={**os.environ, "MYPYPATH": ".view"}, check=False).returncode == 0, where
+        done = mypy("-c", f"# mypy: allow-untyped-defs, allow-untyped-calls, allow-untyped-decorators\n{code}", cwd=".")
+        assert done.returncode == 0, f"{where}\n{done.stdout}"
     else:
         assert subprocess.run(["bash", "-n", "-c", code], check=False).returncode == 0, where
 
@@ -183,8 +182,15 @@ def run_python(code: str, scope: dict[str, Any], where: str) -> None:
         exec(compile(code, where, "exec"), scope)
 
 
-@pytest.mark.parametrize("page", PAGES, ids=name_of)
-def test_every_code_block_runs(page, folder, monkeypatch, request):
+@pytest.mark.parametrize(
+    ("page", "options"),
+    [
+        *(pytest.param(page, SAMPLES.get(name_of(page), ""), id=name_of(page)) for page in PAGES),
+        *(repeat(ROOT / page, "", id=f"{page}-whole") for page in SAMPLES),
+    ],
+)
+def test_every_code_block_runs(page, options, folder, monkeypatch, request):
+    monkeypatch.setenv("PYTEST_ADDOPTS", options)
     blocks = list(BLOCK.finditer(page.read_text(encoding="utf-8")))
     if any(block[3] in {"python", "sh"} for block in blocks):
         monkeypatch.setenv("ROTA_STORE", request.getfixturevalue("owner_url"))

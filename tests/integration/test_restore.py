@@ -14,8 +14,9 @@ from servers import Missing
 from servers.databases import drop_database
 from servers.install import postgres_bin
 
+from tests import forks
 from tests.conftest import BOUND, missing
-from tests.integration.conftest import ROTA, ready_fleet
+from tests.integration.conftest import ready_fleet
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "deploying.md"
 BACK_UP, RESTORE, RENUMBER = (
@@ -36,7 +37,7 @@ def restored_url(services, store_url):
 
 def run(commands, folder, **settings):
     try:
-        path = os.pathsep.join([str(postgres_bin()), str(Path(ROTA).parent), os.environ["PATH"]])
+        path = os.pathsep.join([str(postgres_bin()), str(Path(forks.program("rota")).parent), os.environ["PATH"]])
     except Missing as error:
         missing(error)
     env = {**os.environ, **settings, "PATH": path}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -13,8 +12,9 @@ from rota import Client, RunFailed, UsageError, every
 from rota.sched.model.job import Call
 from rota.testing import Sandbox
 
-from tests.conftest import BOUND, ROOT
+from tests.conftest import BOUND
 from tests.integration.conftest import fleet_on
+from tests.typecheck import mypy
 
 HERE = Path(__file__).parent
 sys.path.insert(0, str(HERE))  # for typed_app, here and in the members
@@ -137,20 +137,7 @@ remind.call()
 def test_type_checkers_find_wrong_arguments_of_a_call(tmp_path):
     pytest.importorskip("mypy")
     (tmp_path / "calls.py").write_text(CALLS)
-    view = tmp_path / "view"  # type checkers do not follow the editable install
-    subprocess.run([sys.executable, ROOT / "tools/package_view.py", view], check=True)
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "mypy",
-        "--strict",
-        "--follow-imports=silent",
-        "--no-error-summary",
-        "calls.py",
-    ]
-    env = {"MYPYPATH": str(view), "PATH": ""}
-    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    done = mypy("calls.py", cwd=tmp_path)
     first = CALLS.splitlines().index('remind.call("7")') + 1
     found = [line.partition(" error: ") for line in done.stdout.splitlines()]
     assert [place for place, _, _ in found] == [f"calls.py:{first + n}:" for n in range(3)], done.stdout + done.stderr

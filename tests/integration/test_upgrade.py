@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import psycopg
 import pytest
+from alembic import command
 from app import app
 from rota import Call, Client, NotMigrated, __version__, after
 from rota.sched.store.postgres import versions as schema
+from rota.sched.store.postgres.migrate import _config
 
 from tests import forks, previous, trust
 from tests.conftest import BOUND, ROOT, create_roles, grant_rights
 from tests.integration.conftest import ROTA, fleet_on
+from tests.sql_servers import engine_of
 
-pytestmark = [pytest.mark.empty_vhost, pytest.mark.xdist_group("upgrade")]  # one process installs the previous release
+pytestmark = pytest.mark.empty_vhost
 
 HANDLERS = {"effect": {}, "aeffect": {}, "flaky_effect": {"times": 1}}
 SUCCEEDED = """
@@ -39,6 +41,7 @@ def release(tmp_path_factory):
     except LookupError as error:
         pytest.skip(str(error))
     previous.install(folder)
+    forks.add(folder / ".venv" / "bin")
     return folder
 
 
@@ -57,9 +60,10 @@ def old_fleet(release, services, empty_store_url, broker_url, tmp_path):
 
 def migrate(program, store):
     """Migrates as the owner, and runs the grants again. Returns the version of the schema."""
-    output = subprocess.check_output([*program, "migrate", "--json", "--store", trust.as_role("owner", store)])
+    done = forks.run([*program, "migrate", "--json", "--store", trust.as_role("owner", store)])
+    assert done.returncode == 0, done.stderr
     grant_rights(store)
-    return json.loads(output)["version"]
+    return json.loads(done.stdout)["version"]
 
 
 def migrations(checkout):
@@ -143,39 +147,41 @@ def test_each_job_has_one_effect_through_an_upgrade_and_a_rollback(old_fleet):
     assert set(fleet.value("select array_agg(version) from rota.member")) == versions
 
 
-def test_old_members_run_the_members_of_a_batch_but_never_start_its_last_step_early(old_fleet):
-    fleet = old_fleet
+def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_fleet):
+    fleet, echo = old_fleet, Call("echo", {"value": "done"}, app.name)
+    members = start(fleet)
     with Client.open(fleet.store) as client:
+        slow = client.submit(echo, after("1h"))
+        last = client.submit(echo, needs=[echo, slow], retry={"attempts": 2})
+        fleet.until("a member", lambda: client.get(last.id).needs["states"] == {"succeeded": 1, "scheduled": 1})
+        for member in members:
+            stop(member)
+        fleet.program = (ROTA,)
+        migrate(fleet.program, fleet.store)
+        start(fleet)
+        assert client.get(last.id).history == []
+        fleet.rota("update", slow.id, "--in", "0s")
+        assert client.wait(last, BOUND) == "done"
+
+
+def test_members_work_on_the_oldest_schema_that_they_accept_and_through_its_migration(
+    services, empty_store_url, broker_url, tmp_path
+):
+    create_roles(empty_store_url, services.store)
+    with engine_of(trust.as_role("owner", empty_store_url)).begin() as connection:
+        config = _config()
+        config.attributes["connection"] = connection
+        command.upgrade(config, schema.REQUIRED)
+    grant_rights(empty_store_url)
+    with fleet_on(empty_store_url, broker_url, tmp_path) as fleet, Client.open(fleet.store) as client:
+        _, worker = start(fleet)
         echo = Call("echo", {"value": "done"}, app.name)
         with pytest.raises(NotMigrated, match="rota migrate"):
             client.submit(echo, needs=[echo])
-        migrate((ROTA,), fleet.store)
-        _, worker = start(fleet)
-        slow = client.submit(echo, after("1h"))
-        last = client.submit(echo, needs=[echo, slow], retry={"attempts": 2})
-        for change in (("update", last.id, "--in", "0s"), ("resume", last.id), ("trigger", last.id)):
-            assert forks.run([*fleet.program, *change], fleet.env).returncode != 0
-        fleet.until("a member", lambda: client.get(last.id).needs["states"] == {"succeeded": 1, "scheduled": 1})
-        fleet.rota("update", slow.id, "--in", "0s")
-        client.wait(slow, BOUND)
-        assert "version 0.2.0" in client.explain(last.id)[0].text
-        fleet.program = (ROTA,)
-        fleet.start("scheduler")
-        assert client.wait(last, BOUND) == "done"
-    assert "policy" not in fleet.log_of(worker)
-
-
-def test_new_members_work_on_the_previous_schema_or_ask_for_the_migration(old_fleet):
-    fleet = old_fleet
-    fleet.program = (ROTA,)
-    if fleet.value(schema.VERSION) < schema.REQUIRED:
-        assert all("run `rota migrate`" in fleet.rota(kind, code=3) for kind in ("scheduler", "worker"))
-        return
-    _, worker = start(fleet)
-    with traffic(fleet):
-        until_busy(fleet, worker)
-        migrate(fleet.program, fleet.store)
-        until_busy(fleet, worker)
+        with traffic(fleet):
+            until_busy(fleet, worker)
+            migrate(fleet.program, fleet.store)
+            until_busy(fleet, worker)
 
 
 def test_members_keep_working_while_every_table_gets_a_column(fleet):

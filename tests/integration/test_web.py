@@ -17,8 +17,8 @@ import pytest
 from rota import Client, after, cron, every
 from rota.sched.model.job import Call
 
+from tests import forks
 from tests.browser import open_browser
-from tests.integration.conftest import ROTA
 
 pytestmark = pytest.mark.xdist_group("browser")
 
@@ -85,7 +85,7 @@ class Console:
 
 @contextmanager
 def console_of(fleet, *options: str, **env: str):
-    command = [ROTA, "web", "--json", *(options or ("--listen", "127.0.0.1:0"))]
+    command = [forks.program("rota"), "web", "--json", *(options or ("--listen", "127.0.0.1:0"))]
     env = fleet.env_of("web") | env
     process = subprocess.Popen(command, env=env, stdout=subprocess.PIPE, stderr=sys.stderr, text=True)
     try:
@@ -302,7 +302,11 @@ def test_readers_strangers_and_other_sites_change_nothing(fleet, browser):
             status, why = console.send("/", Host=host)
             assert (status, "open the console as localhost" in why.lower()) == (403, True), host
     refused = subprocess.run(
-        [ROTA, "web", "--listen", "0.0.0.0:0"], env=fleet.env, capture_output=True, text=True, check=False
+        [forks.program("rota"), "web", "--listen", "0.0.0.0:0"],
+        env=fleet.env,
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert (refused.returncode, "set ROTA_WEB_PASSWORD" in refused.stderr) == (2, True)
 

@@ -26,6 +26,7 @@ from servers import axe
 from servers.errors import Missing
 
 from tests.integration.test_web import SCREENS, Console, browser, call, console, console_of, open_window  # noqa: F401
+from tests.schedule import repeat
 from tests.waiting import BOUND, until
 
 # ruff: noqa: F811 - the fixtures of test_web
@@ -95,7 +96,8 @@ return axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violati
 """
 
 
-def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser):
+@pytest.mark.parametrize("themes", ["light dark", repeat("dark light")])
+def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser, themes):
     """Set ROTA_TEST_PICTURES to a folder to look at the screens."""
     with Client.open(fleet.store, "ann@laptop") as client:
         with_gaps(fleet, client)
@@ -126,7 +128,7 @@ def test_every_screen_fits_a_phone_and_passes_axe(fleet, console, browser):
             assert str(1234 * 5678) not in text
             assert not browser.driver.find_elements("css selector", "main img")
             run("paused = true;" + script)
-            for width, theme in ((390, "light"), (390, "dark"), (1280, "light"), (1280, "dark")):
+            for width, theme in zip((390, 1280), themes.split(), strict=True):
                 change(width, theme)
                 found = run(SIDEWAYS) + (run(SERIOUS) if script else [])
                 faults += [f"{path} at {width}, {theme}: {each}" for each in found]

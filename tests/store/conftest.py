@@ -25,8 +25,7 @@ from rota.sched.store import open_store  # noqa: E402 - after the line above
 from rota.sched.store.conformance import House  # noqa: E402
 
 from tests.conftest import BOUND  # noqa: E402
-from tests.sql_servers import mariadb_url  # noqa: E402, F401 - a fixture
-from tests.store.stores import place  # noqa: E402, F401 - a fixture
+from tests.store.stores import place, sql_beds  # noqa: E402, F401 - fixtures
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

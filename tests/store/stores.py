@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from functools import cache
 
 import pytest
 import sqlalchemy as sa
@@ -40,13 +41,27 @@ class Place:
         return self.sql("select id from charge order by id")
 
 
+@pytest.fixture(scope="module")
+def sql_beds(request, tmp_path_factory):
+    """Returns the URL and the testbed of an SQL store. The tests of a module share them, and so their compiled statements."""
+
+    @cache
+    def bed(kind):
+        folder = tmp_path_factory.mktemp(kind)
+        url = request.getfixturevalue("mariadb_url") if kind == "mariadb" else f"sqlite:///{folder}/jobs.db"
+        found = SqlTestbed(url)
+        request.addfinalizer(found.close)
+        return url, found
+
+    return bed
+
+
 @pytest.fixture
-def place(request, tmp_path):
+def place(request, sql_beds):
     if request.param == "postgres":
         yield Place(request.getfixturevalue("house"), request.getfixturevalue("store_url"))
         return
-    url = request.getfixturevalue("mariadb_url") if request.param == "mariadb" else f"sqlite:///{tmp_path}/jobs.db"
-    with closing(SqlTestbed(url)) as bed:
-        bed.empty()
-        with closing(House(bed)) as house:
-            yield Place(house, url)
+    url, bed = sql_beds(request.param)
+    bed.empty()
+    with closing(House(bed)) as house:
+        yield Place(house, url)

@@ -20,7 +20,6 @@ from tests.sql_servers import engine_of
 from tests.store.stores import MARIADB, POSTGRES, on, on_every_store, on_servers
 from tests.waiting import BOUND
 
-pytestmark = pytest.mark.xdist_group("borrowed")
 app = App("mail")
 INSERT = sa.text("insert into charge (id) values (:n)")
 

@@ -24,11 +24,11 @@ from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.views import Filter
 from rota.sched.timing.schedule import Once, after
 
+from tests import forks
 from tests.conftest import BOUND
 from tests.field.relay import Relay
-from tests.sql_servers import engine_of, mariadb_url  # noqa: F401
+from tests.sql_servers import engine_of
 
-pytestmark = pytest.mark.xdist_group("connections")
 SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in ("postgres", "mariadb")]
 on_servers = pytest.mark.parametrize("url", SERVERS, indirect=True)
 on_every_store = pytest.mark.parametrize("url", [*SERVERS, "sqlite"], indirect=True)
@@ -239,8 +239,8 @@ assert [os.wait()[1], os.wait()[1]] == [0, 0]
 @pytest.mark.slow
 @pytest.mark.parametrize("state", ["open", "closed", "busy", "async"])
 def test_each_job_of_a_parent_and_its_forked_children_is_stored(url, state):
-    words = [sys.executable, "-P", "-W", "ignore::DeprecationWarning", "-c", FORKING, url, state]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=BOUND, check=False)
+    quiet = "import warnings; warnings.simplefilter('ignore', DeprecationWarning)"
+    done = forks.run([forks.PYTHON, "-P", "-c", quiet + FORKING, url, state])
     assert (done.returncode, done.stderr) == (0, "")
     with Client.open(url) as client:
         stored = {row["id"] for row in client.run(client.store.find("job", Filter(limit=None))).rows}

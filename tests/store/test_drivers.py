@@ -29,7 +29,6 @@ from sqlalchemy.orm import Session
 
 from tests.store.stores import MARIADB, POSTGRES, on
 
-pytestmark = pytest.mark.xdist_group("drivers")
 app = App("mail")
 TEXT = "Łódź 🙂 'a' \"b\" \\ \\N \\n \t\r\n %s %(id)s $1 ? :x {,} NULL --"
 VALUE = {TEXT: [TEXT, 0.1 + 0.2, 1e300, 2**70, -1, None, True, "", {"a": "{}"}]}

@@ -24,6 +24,7 @@ from rota.sched.timing.schedule import Schedule, cron, every
 from rota.sched.timing.ticks import next_tick
 
 from tests.clock import clock_of
+from tests.schedule import repeat
 from tests.store.conftest import PostgresTestbed, heard
 from tests.store.year import Year, accounts
 
@@ -55,7 +56,7 @@ def ticks(schedule, since, until):
     return found
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", [0, 1, repeat(2), repeat(3)])
 async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
     """Without `_settle` in `amend` (sched/timing/edit.py) ticks that wait for their jitter or are due right now are lost.
 

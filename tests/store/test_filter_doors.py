@@ -33,7 +33,8 @@ from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.names import HandlerRow
 from rota.sched.timing.schedule import Once
 
-from tests.store.stores import on, on_every_store
+from tests.schedule import repeat
+from tests.store.stores import POSTGRES, on, on_every_store
 
 COMMANDS = typer.main.get_command(app)
 FILTERS = {"job": JOB_FILTERS, "live": LIVE_FILTERS, "ended": LIVE_FILTERS, "dead": RUN_FILTERS}
@@ -156,7 +157,7 @@ def top(client, which, *keys):
     return [line.plain for line in view.lines(200, 20)]
 
 
-@on_every_store
+@on(POSTGRES, repeat("mariadb"), "sqlite")  # test_every_filter.py has each filter on each store
 @pytest.mark.parametrize("name", RUN_FILTERS)
 def test_a_filter_selects_the_same_everywhere(place, client, name, tmp_path):
     sides = Sides(place.house)

@@ -1,20 +1,17 @@
 """Runs the conformance suite on the SQL store with a real MariaDB server, or with the MySQL server in ROTA_TEST_MYSQL."""
 
-import os
-import secrets
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 
 import pytest
 import sqlalchemy as sa
 from rota.sched.store.conformance import *  # noqa: F403
-from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once  # noqa: F401
+from rota.sched.store.conformance import machine
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.values import NewMember
-from servers import MariaDB
 
-from tests.conftest import own
+from tests.sql_servers import database_on
 from tests.store.sql import (  # noqa: F401
     execute,
     test_a_job_costs_the_same_in_a_large_store,
@@ -22,38 +19,28 @@ from tests.store.sql import (  # noqa: F401
 )
 from tests.store.sql_migrations import *  # noqa: F403
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("mariadb")]
+pytestmark = pytest.mark.slow
+
+LATIN = "character set latin1"
+"""The default of many servers, which lacks characters and ignores their case."""
+
+
+@pytest.mark.repeat
+def test_every_tick_ends_exactly_once(new_house):
+    machine.test_every_tick_ends_exactly_once(new_house)
 
 
 @pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    with contextmanager(own)(MariaDB, tmp_path_factory.mktemp("mariadb")) as start:
-        yield sa.make_url(os.environ.get("ROTA_TEST_MYSQL") or start().url)
-
-
-@contextmanager
-def database(url):
-    """A new database. Its default character set is that of many servers, which lacks characters and ignores their case."""
-    name = f"rota_{secrets.token_hex(4)}"
-    engine = sa.create_engine(url.set(drivername=f"{url.drivername}+pymysql"), poolclass=sa.NullPool)
-    with engine.begin() as connection:
-        connection.execute(sa.text(f"create database {name} character set latin1"))
-    yield url.set(database=name).render_as_string(hide_password=False)
-    with engine.begin() as connection:
-        connection.execute(sa.text(f"drop database {name}"))
-
-
-@pytest.fixture(scope="module")
-def bed(url):
+def bed(mariadb_server):
     """The tests share one database, which is emptied before each, because creating tables takes half a second."""
-    with database(url) as shared, closing(SqlTestbed(shared)) as bed:
+    with database_on(mariadb_server, LATIN) as shared, closing(SqlTestbed(shared)) as bed:
         yield bed
 
 
 @pytest.fixture
-def new_url(url):
+def new_url(mariadb_server):
     with ExitStack() as stack:
-        yield lambda: stack.enter_context(database(url))
+        yield lambda: stack.enter_context(database_on(mariadb_server, LATIN))
 
 
 @pytest.fixture

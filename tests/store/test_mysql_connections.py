@@ -10,12 +10,12 @@ from rota import Client, RotaError, Unreachable
 from rota.sched.model.job import Call
 from rota.sched.store import open_store
 from servers import MariaDB
+from servers.mariadb import FOR_TESTS
 
 from tests.conftest import own
-from tests.sql_servers import mariadb_url  # noqa: F401
 from tests.store.sql import execute
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("mariadb-connections")]
+pytestmark = pytest.mark.slow
 
 CIPHER = sa.text("show session status like 'Ssl_cipher'")
 
@@ -34,12 +34,8 @@ def folder(tmp_path_factory):
 
 
 def serve(tmp_path_factory, *options):
-    class Server(MariaDB):
-        def _options(self):
-            return [*super()._options(), *options]
-
-    with contextmanager(own)(Server, tmp_path_factory.mktemp("mariadb")) as start:
-        yield start().url
+    with contextmanager(own)(MariaDB, tmp_path_factory.mktemp("mariadb")) as start:
+        yield start(options=(*FOR_TESTS, *options)).url
 
 
 @pytest.fixture(scope="module")
@@ -108,7 +104,7 @@ def test_a_missing_certificate_is_named(secure):
         open_store(f"{secure}?ssl-ca=/missing.pem").migrate()
 
 
-def test_a_read_only_connection_is_left(mariadb_url):  # noqa: F811
+def test_a_read_only_connection_is_left(mariadb_url):
     store, read_only = open_store(mariadb_url), "set session transaction read only"
     store.migrate()
     with Client(store) as client:

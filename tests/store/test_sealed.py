@@ -29,7 +29,6 @@ from tests.sql_servers import engine_of
 from tests.store.stores import MARIADB, POSTGRES, on, on_every_store, on_servers
 from tests.waiting import BOUND, until_async
 
-pytestmark = pytest.mark.xdist_group("sealed")
 app = App("mail")
 
 

@@ -7,6 +7,8 @@ from rota.sched.store.conformance import *  # noqa: F403
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
 
+pytestmark = pytest.mark.repeat  # no URL selects this combination
+
 
 @pytest.fixture(scope="module")
 def bed(module_store_url):

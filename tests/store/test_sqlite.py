@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 from rota.sched.store.conformance import *  # noqa: F403
-from rota.sched.store.conformance.machine import test_every_tick_ends_exactly_once
+from rota.sched.store.conformance import machine
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.sql import migrate
@@ -23,7 +23,10 @@ from tests.store.sql import (  # noqa: F401
 from tests.store.sql_migrations import *  # noqa: F403
 from tests.store.sql_migrations import Released, rows
 
-pytest.mark.slow(test_every_tick_ends_exactly_once)
+
+@pytest.mark.repeat
+def test_every_tick_ends_exactly_once(new_house):
+    machine.test_every_tick_ends_exactly_once(new_house)
 
 
 @pytest.fixture(scope="module")

@@ -5,8 +5,6 @@ from rota.workers.undo_losses import pardon
 
 from tests.store.stores import on_every_store
 
-pytestmark = pytest.mark.xdist_group("pardon")
-
 
 @on_every_store
 @pytest.mark.parametrize(("real", "swept", "left"), [(0, False, 0), (0, True, 0), (1, True, 1), (2, True, 0)])

@@ -24,7 +24,7 @@ from rota.workers.judge_attempt import judge
 from typing_extensions import TypedDict
 
 from tests.store.conftest import PostgresTestbed
-from tests.store.test_mariadb import bed, url  # noqa: F401 - fixtures
+from tests.store.test_mariadb import bed  # noqa: F401 - a fixture
 
 
 class Stack:
@@ -50,7 +50,7 @@ class Stack:
     scope="module",
     params=[
         pytest.param("postgres", marks=pytest.mark.slow),
-        pytest.param("mariadb", marks=[pytest.mark.slow, pytest.mark.xdist_group("mariadb")]),
+        pytest.param("mariadb", marks=pytest.mark.slow),
         "sqlite",
         "sandbox",
     ],

@@ -12,8 +12,6 @@ from tests.store.stores import POSTGRES, on
 from tests.store.test_writes import ADD, INSERT, Worker, block, both_kinds
 from tests.waiting import until_async
 
-pytestmark = pytest.mark.xdist_group("writes")
-
 
 @pytest.fixture
 def worker(place):

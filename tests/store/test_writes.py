@@ -26,7 +26,6 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from tests.store.stores import POSTGRES, on, on_every_store, on_servers
 from tests.waiting import BOUND, until_async
 
-pytestmark = pytest.mark.xdist_group("writes")
 app = App("mail")
 INSERT = "insert into charge (id, cents) values (:id, 0)"
 ADD = "update charge set cents = cents + 1 where id = :id"

@@ -21,8 +21,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
-    (tmp_path / venv.PREVIOUS).parent.mkdir()
-    for name in ("pyproject.toml", venv.LOCK, venv.PREVIOUS):
+    for name in ("pyproject.toml", venv.LOCK):
         shutil.copy(ROOT / name, tmp_path / name)
     return tmp_path
 

@@ -6,8 +6,9 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from rota import App, Limit, cron, every
+from rota import App, Context, Limit, RetryAfter, Submission, cron, every
 from rota.sched.base.errors import NotFound, RunFailed, TimedOut
+from rota.sched.base.ids import short
 from rota.sched.client.explain import explain
 from rota.sched.model.limits import PauseLimit, SetLimit
 from rota.testing import Sandbox
@@ -21,6 +22,12 @@ def transfer() -> None: ...
 
 @app.handler
 def report() -> None: ...
+
+
+@app.handler
+def fails_once(ctx: Context) -> None:
+    if ctx.attempt == 1:
+        raise RetryAfter("1h")
 
 
 @pytest.fixture
@@ -40,6 +47,17 @@ def held(box):
     job = box.client.submit(transfer.call()).id
     box.run_due()
     return job
+
+
+def test_a_late_run_that_had_to_start_again_says_so(box):
+    job = box.client.submit(fails_once.call())
+    box.advance("2h")
+    assert "had to start again" in box.client.explain(job)[0].text
+
+
+def test_a_job_names_the_cause_of_the_innermost_member_of_its_batch(box, held):
+    outer = box.client.submit(report.call(), needs=[Submission(report.call(), needs=[held])])
+    assert any(each.text.startswith(f"It needs job {short(held)}") for each in box.client.explain(outer))
 
 
 def test_every_cause_of_a_held_run_is_named_and_pauses_come_first(box, held):

@@ -14,11 +14,20 @@ ROWS = re.findall(
     PAGE.read_text(encoding="utf-8"),
     re.MULTILINE,
 )
+OF_A_CASE = re.compile(r"def test_[a-z]{3}_\d\d")
+
+
+def functions(file):
+    """The nodes of a file that tests a case. Each process of a run collects this module, so it parses no other files."""
+    text = file.read_text(encoding="utf-8")
+    return ast.walk(ast.parse(text)) if OF_A_CASE.search(text) else ()
+
+
 FILES = [*(ROOT / "tests").rglob("test_*.py"), *(ROOT / "sched" / "store" / "conformance").glob("*.py")]
 DOCSTRINGS = [
     (each.name, ast.get_docstring(each) or "")
     for file in FILES
-    for each in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+    for each in functions(file)
     if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef) and each.name.startswith("test_")
 ]
 TESTS = [test for test, _ in DOCSTRINGS]

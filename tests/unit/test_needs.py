@@ -194,6 +194,14 @@ async def test_a_scheduler_looks_only_at_the_batches_that_it_dispatches_and_need
     assert (released, link.names.count("sweep"), link.names[-1]) == ([last.id], 1, "settle")
 
 
+def test_explain_says_that_a_scheduler_has_yet_to_see_the_end_of_the_members(house):
+    with closing(Client(house.store)) as client:
+        last = client.submit(total.call(), needs=[part.call()])
+        (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+        house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
+        assert "All jobs that it needs have ended. A scheduler decides" in client.explain(last.id)[0].text
+
+
 def test_the_short_ids_of_a_batch_differ_so_that_a_remedy_names_one_job():
     family = new_job(total.call(), Once(), needs=[part.call()] * 4000).family
     assert len({short(job.id) for job in family}) == 4001

@@ -1,13 +1,9 @@
 """Programs and commands list, redrive and cancel with the same filters."""
 
 import json
-import os
 import sqlite3
-import subprocess
-import sys
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
@@ -21,6 +17,8 @@ from rota.sched.store.sql import reading
 from rota.sched.store.views import COLUMNS, Filter
 from rota.testing import Sandbox
 from typer.testing import CliRunner
+
+from tests.typecheck import mypy
 
 app = App("shop")
 
@@ -198,6 +196,7 @@ def test_a_cancel_with_a_doubtful_selection_is_refused(box, which, error):
     assert len(list(box.client.jobs())) == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("which", [{"day": "2026-01-01"}, {"page": 20}], ids=["export", "list"])
 def test_the_work_of_sqlite_for_a_page_of_history_does_not_grow_with_history(which, monkeypatch):
     monkeypatch.setattr(reading, "PAGE", 20)
@@ -223,8 +222,8 @@ def test_the_work_of_sqlite_for_a_page_of_history_does_not_grow_with_history(whi
     assert 0 < work[1] < 1.5 * work[0]
 
 
+@pytest.mark.slow
 def test_mypy_finds_a_misspelled_policy_filter_and_key(tmp_path):
-    subprocess.run([sys.executable, Path(__file__).parents[2] / "tools/package_view.py", tmp_path / "view"], check=True)
     lines = [
         "from rota import Client, cron, every",
         "client = Client.open('sqlite:///x', timeout=1); cron('* * * * *', misfire='skip'); every(1, overlap='wait')",
@@ -238,7 +237,5 @@ def test_mypy_finds_a_misspelled_policy_filter_and_key(tmp_path):
         "async def first(client: AsyncClient) -> RunRow: return await anext(client.dead(recent=True))",
         "async def wrong(client: AsyncClient) -> object: return await client.dead()",
     ]
-    mypy = [sys.executable, "-m", "mypy", "--follow-imports=silent", "-c", "\n".join(lines)]
-    env = {**os.environ, "MYPYPATH": str(tmp_path / "view")}
-    done = subprocess.run(mypy, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    done = mypy("-c", "\n".join(lines), cwd=tmp_path)
     assert {int(line.split(":")[1]) for line in done.stdout.splitlines() if ": error:" in line} == {*range(3, 9), 11}

@@ -115,6 +115,7 @@ def test_jobs_that_submit_each_other_without_end_are_stopped(sandbox, monkeypatc
         sandbox.run_due()
 
 
+@pytest.mark.slow
 def test_a_thousand_ticks_take_no_real_time(sandbox):
     sandbox.client.submit(send.call(number=1), every("5m"))
     assert len(sandbox.advance("1d")) == 288
@@ -151,3 +152,17 @@ def test_filters_know_the_handlers_of_the_app(sandbox):
     sandbox.advance("20d")
     assert [row["id"] for row in sandbox.client.jobs(handler="billing.send")] == [job.id]
     assert sandbox.client.cancel(handler="billing.send").job
+
+
+def test_a_run_that_is_cancelled_while_it_runs_is_not_retried():
+    own = App("own")
+
+    @own.handler
+    def fails(ctx: Context) -> None:
+        sandbox.client.cancel(ctx.job_id, running=True)
+        raise OSError
+
+    with Sandbox(own) as sandbox:
+        job = sandbox.client.submit(fails.call())
+        sandbox.advance("1h")
+        assert [(run["outcome"], run["attempt"]) for run in sandbox.client.get(job).history] == [("cancelled", 1)]

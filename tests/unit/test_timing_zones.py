@@ -68,6 +68,7 @@ def an_expression(rng):
     return expression
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_ticks_around_clock_changes_equal_those_of_the_slow_implementation(part):
     rng = random.Random(f"{SEED} {part}")

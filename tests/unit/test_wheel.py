@@ -27,6 +27,7 @@ def test_pyproject_lists_every_folder_that_contains_modules():
 
 
 @pytest.mark.slow
+@pytest.mark.slow
 def test_the_wheel_and_the_sdist_contain_the_package_and_nothing_else(tmp_path):
     release = [sys.executable, str(ROOT / "tools" / "release.py"), str(tmp_path / "dist")]
     done = subprocess.run(release, capture_output=True, text=True, check=False)

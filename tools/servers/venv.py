@@ -16,8 +16,6 @@ OLDEST = (3, 11)
 LOCK = "requirements-dev.txt"
 OWN_EXTRAS = ("test", "lint", "docs", "dev")
 """The extras that only Rota's developers install."""
-PREVIOUS = "tests/requirements-previous.txt"
-"""The packages that the previous release needs in other versions. They go into `.venv/previous`, for `tests/previous.py`."""
 
 
 def check_python() -> None:
@@ -34,8 +32,6 @@ def ensure(root: Path) -> None:
     if _up_to_date(folder, wanted):
         return
     _install("Rota's tools", folder, "-r", str(Path(root) / LOCK))
-    apart = ("--upgrade", "--no-deps", "--no-warn-conflicts", "--target", str(folder / "previous"))
-    _install("what the previous release needs", folder, *apart, "-r", str(Path(root) / PREVIOUS))
     _install_rota(folder, root, wanted)
 
 
@@ -170,7 +166,7 @@ def _create(folder: Path) -> None:
 
 
 def _wanted(root: Path) -> str:
-    return _fingerprint([Path(root) / LOCK, Path(root) / PREVIOUS, Path(root) / "pyproject.toml"], root)
+    return _fingerprint([Path(root) / LOCK, Path(root) / "pyproject.toml"], root)
 
 
 def _fingerprint(sources: list[Path], place: Path) -> str:
