@@ -21,14 +21,18 @@ import subprocess
 import sys
 import tempfile
 import weakref
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, TYPE_CHECKING, Any
 
 from tests.waiting import BOUND
 
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
 ROTA = str(Path(sys.executable).parent / "rota")
 PYTHON = str(Path(ROTA).with_name("python"))
+SERVER = Path(__file__).with_name("fork_server.py")
 ENABLED = os.environ.get("ROTA_TEST_FORK") != "0"
 STAND_IN = """#!{python} -IS
 import _signal, _socket, marshal, os, sys
@@ -101,7 +105,7 @@ class Forks:
     def start(
         self,
         args: list[str],
-        env: dict[str, str],
+        env: Mapping[str, str],
         out: IO[bytes],
         err: IO[bytes],
         *,
@@ -119,11 +123,11 @@ class Forks:
             if pid := int(status.recv(20)):
                 return Fork(args, pid, status)
             status.close()
-        files = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": err}
+        files: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": err}
         return subprocess.Popen(args, env=env, cwd=cwd, start_new_session=session, **files)
 
     def run(
-        self, args: list[str], env: dict[str, str] = os.environ, *, cwd: Path | None = None
+        self, args: list[str], env: Mapping[str, str] = os.environ, *, cwd: Path | None = None
     ) -> subprocess.CompletedProcess[str]:
         """Runs a program as `start` does, and returns its exit code and output."""
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
@@ -146,9 +150,10 @@ class Forks:
             (folder / name).write_text(text, encoding="utf-8")
             (folder / name).chmod(0o700)
         with _listening(address) as listener:
-            command = [python, "-P", Path(__file__).with_name("fork_server.py"), str(listener.fileno()), *self._more]
+            command = [str(python), "-P", str(SERVER), str(listener.fileno()), *self._more]
             parent = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[listener.fileno()], env=_ENVIRONMENT)
-        atexit.register(lambda: (parent.terminate(), parent.communicate(), shutil.rmtree(folder, ignore_errors=True)))
+        for step in (partial(shutil.rmtree, folder, ignore_errors=True), parent.communicate, parent.terminate):
+            atexit.register(step)  # the last one runs first
         return folder
 
 
