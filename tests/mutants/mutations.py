@@ -700,7 +700,7 @@ MUTATIONS = (
             Edit(
                 ISOLATED,
                 "            os.killpg(self._pid, signal.SIGKILL)\n            await self._end_session()\n",
-                "",
+                "            pass\n",
             ),
         ),
         (PROCESSES + "test_the_timeout_kills_a_handler_and_its_child_processes",),
