@@ -64,6 +64,12 @@ def test_a_sweep_recovers_more_runs_than_a_statement_has_parameters(house, conne
     assert [len(house.claim(scheduler)) for _ in range(4)] == [500, 500, 500, 0]
 
 
+def test_a_house_loses_a_member_even_if_the_test_has_taken_longer_than_a_lease(house):
+    lost, scheduler = house.join(), house.join()
+    house.bed.pass_time(60)
+    assert house.lose(scheduler, lost).dead_members == [lost]
+
+
 def test_a_reader_does_not_take_the_lock_of_the_writers(house, connection):
     """Otherwise a process that reads in a loop would keep all others from writing."""
     (ref,) = house.submit(house.job())

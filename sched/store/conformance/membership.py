@@ -62,7 +62,8 @@ def test_a_heartbeat_does_not_revive_a_dead_member(house: House) -> None:
 def test_the_first_sweep_after_a_pause_declares_no_member_dead(house: House) -> None:
     scheduler, worker = house.join(), house.join("worker")
     house.bed.pass_time(60)
-    assert house.lose(scheduler, worker).dead_members == []
+    house.bed.silence(worker)
+    assert house.recover(scheduler).dead_members == []
     assert house.sweep().dead_members == [], "all members have a new lease"
     assert house.lose(scheduler, worker).dead_members == [worker]
 

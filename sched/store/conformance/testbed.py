@@ -175,9 +175,13 @@ class House:
 
     def lose(self, scheduler: int, *members: int) -> Swept:
         """Silences the members until a sweep declares them dead."""
-        for member in members:
-            self.bed.silence(member)
-        return self.recover(scheduler)
+        for _ in range(2):  # if the test has taken longer than a lease, the first sweep sees a pause of the store
+            for member in members:
+                self.bed.silence(member)
+            swept = self.recover(scheduler)
+            if swept.dead_members or not members:
+                break
+        return swept
 
     def standing(self, key: RunKey) -> Standing:
         """The current state of a run. No attempt has fence 0, so the store refuses this end and returns the state."""
