@@ -64,7 +64,7 @@ crossings: setup ## let a state machine cross features on a virtual clock, on ne
 	@$(if $(filter sqlite,$(STORE)),,$(SERVICES) run --) $(VENV)/python tests/crossings/run.py $(if $(MINUTES),--minutes $(MINUTES)) \
 	  $(if $(SEED),--seed $(SEED)) $(if $(STORE),--store $(STORE))
 
-quick: lint ## run the linters and the tests that need no server, in about a minute (TESTS="options for pytest")
+quick: lint ## run the linters and the tests that need no server, in a few minutes (TESTS="options for pytest")
 	@$(VENV)/pytest -q -n auto --dist loadgroup --quick tests/unit tests/store tests/broker tests/field $(TESTS)
 
 # A whole run first checks for all its programs, because the set-up takes minutes.
