@@ -3,6 +3,7 @@
 PYTHON ?= python3
 VENV := .venv/bin
 SERVICES := $(PYTHON) tools/services.py
+FOR_TESTS := $(SERVICES) run --no-fsync
 # Options for pytest, for example: make test TESTS="tests/unit -k cron"
 TESTS ?=
 # Number of parallel tests. It can exceed the number of cores, because most tests wait for servers and clocks.
@@ -69,31 +70,31 @@ quick: lint ## run the linters and the tests that need no server, in a few minut
 
 # A whole run first checks for all its programs, because the set-up takes minutes.
 test: $(if $(TESTS),,programs) setup ## check each behaviour once, with real servers (TESTS="options for pytest")
-	@$(SERVICES) run -- $(VENV)/pytest $(PARALLEL) $(TESTS)
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) $(TESTS)
 
 test-all: $(if $(TESTS),,programs) setup ## the same, and the tests that repeat a check with more seeds, stores and combinations
-	@$(SERVICES) run -- $(VENV)/pytest $(PARALLEL) --repeats=too $(TESTS)
+	@$(FOR_TESTS) -- $(VENV)/pytest $(PARALLEL) --repeats=too $(TESTS)
 
 test-latest: tools ## run all tests with the newest dependencies instead of the locked ones
 	@$(SERVICES) setup --latest
-	@$(SERVICES) run -- .rota/latest/bin/pytest $(PARALLEL) $(TESTS)
+	@$(FOR_TESTS) -- .rota/latest/bin/pytest $(PARALLEL) $(TESTS)
 
 test-lowest: python ## run all tests with the lowest versions that pyproject.toml allows
 	@$(SERVICES) setup --lowest
-	@$(SERVICES) run -- .rota/lowest/bin/pytest $(PARALLEL) $(TESTS)
+	@$(FOR_TESTS) -- .rota/lowest/bin/pytest $(PARALLEL) $(TESTS)
 
 test-newest-postgres: setup ## run all tests with the newest PostgreSQL of conda-forge
-	@$(SERVICES) run --newest-postgres -- $(VENV)/pytest $(PARALLEL) $(TESTS)
+	@$(FOR_TESTS) --newest-postgres -- $(VENV)/pytest $(PARALLEL) $(TESTS)
 
 test-mysql: setup ## run the tests of MariaDB with MySQL 8.4 of conda-forge
-	@$(SERVICES) run --mysql -- $(VENV)/pytest $(PARALLEL) -k "mariadb or mysql" $(TESTS)
+	@$(FOR_TESTS) --mysql -- $(VENV)/pytest $(PARALLEL) -k "mariadb or mysql" $(TESTS)
 
 test-rabbitmq4: setup ## run the tests that use the broker with RabbitMQ 4
-	@$(SERVICES) run --rabbitmq4 -- $(VENV)/pytest $(PARALLEL) tests/broker tests/integration tests/field $(TESTS)
+	@$(FOR_TESTS) --rabbitmq4 -- $(VENV)/pytest $(PARALLEL) tests/broker tests/integration tests/field $(TESTS)
 
 test-upgrade: setup ## run the integration tests of the previous release on this schema, with members of both releases
 	@$(VENV)/python tests/previous.py .rota/previous
-	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(SERVICES) run -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
+	@ROTA_TEST_NEXT="$(CURDIR)/$(VENV)/rota" $(FOR_TESTS) -- $(MAKE) -C .rota/previous test TESTS="$(or $(TESTS),tests/integration)"
 
 docs: tools ## build the documentation site in build/site
 	@$(VENV)/python tools/docs_site/build.py build/site
@@ -112,7 +113,7 @@ model: python ## check the protocol in every order of its steps (CASES="names", 
 	@$(PYTHON) -B tests/model/cases.py $(CASES)
 
 mutants: setup ## introduce deliberate bugs one by one and check that the tests fail (MUTANTS="names")
-	@$(SERVICES) run -- $(VENV)/python tests/mutants/run.py $(MUTANTS)
+	@$(FOR_TESTS) -- $(VENV)/python tests/mutants/run.py $(MUTANTS)
 
 bench: setup ## run the benchmarks of docs/explanation/performance.md (BENCH="pipeline --rounds 3" runs only bench/pipeline.py)
 	@$(SERVICES) run -- $(VENV)/python bench/$(BENCH_NAME).py $(filter-out $(BENCH_NAME),$(BENCH))

@@ -31,7 +31,7 @@ from hypothesis import HealthCheck, Phase, settings
 from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, process
 from servers.databases import Connection, create_database, drop_database
 from servers.management import Management
-from servers.postgres import quick_verifier
+from servers.postgres import NO_FSYNC, quick_verifier
 from servers.rabbitmq4 import RabbitMQ4
 from servers.services import Urls
 
@@ -137,7 +137,7 @@ def services(pytestconfig: pytest.Config) -> Iterator[Urls]:
         pytest.fail("this test needs a server: mark it `slow`", pytrace=False)
     with contextlib.ExitStack() as stack:
         try:
-            urls = stack.enter_context(Services(ROOT).use())
+            urls = stack.enter_context(Services(ROOT).use(fsync=False))
         except (Missing, NotReady) as error:
             missing(error)
         yield urls
@@ -366,8 +366,8 @@ def make_user(management: Management, broker_url: str) -> Iterator[Callable[...,
 
 @pytest.fixture
 def make_postgres(tmp_path: Path) -> Iterator[Callable[..., Postgres]]:
-    """Starts a PostgreSQL server that belongs to this test. Takes the arguments of `Postgres` except the folder."""
-    yield from own(Postgres, tmp_path)
+    """Starts a PostgreSQL server that belongs to this test: `make_postgres(settings={...})`."""
+    yield from own(lambda path, settings=(): Postgres(path, settings={**NO_FSYNC, **dict(settings)}), tmp_path)
 
 
 @pytest.fixture

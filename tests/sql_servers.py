@@ -1,7 +1,7 @@
 """Connections to the servers of the SQL store."""
 
 import secrets
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pymysql
 import pytest
@@ -17,12 +17,17 @@ def engine_of(url, **options):
 
 @contextmanager
 def database_on(server, options=""):
-    """Yields the URL of a new database on a MariaDB or MySQL server, and drops it afterwards."""
+    """Yields the URL of a new database on a MariaDB or MySQL server, and drops it afterwards, with its connections."""
     name, engine = f"rota_{secrets.token_hex(4)}", engine_of(server)
     with engine.begin() as connection:
         connection.execute(sa.text(f"create database {name} {options}"))
     yield sa.make_url(server).set(database=name).render_as_string(hide_password=False)
     with engine.begin() as connection:
+        # The drop would wait for a day if a connection has an open transaction.
+        users = sa.text("select id from information_schema.processlist where db = :name")
+        for user in connection.scalars(users, {"name": name}).all():
+            with suppress(sa.exc.DBAPIError):  # it has ended by itself
+                connection.execute(sa.text(f"kill {user}"))
         connection.execute(sa.text(f"drop database {name}"))
 
 

@@ -9,6 +9,7 @@
     services.py status [--json]                   list the running servers
     services.py run [--rabbitmq4] -- COMMAND...   run a command with the servers, and stop those it started
     services.py run --newest-postgres|--mysql ... the same, with a new server from conda-forge
+    services.py run --no-fsync ...                the same, with a Postgres that never waits for the disk
     services.py demo [embedded|servers]           run the demo, by default without servers
     services.py rabbitmq4 up|down                 start or stop a RabbitMQ 4.x node next to the system's older version
     services.py clean                             stop the servers and delete their data
@@ -102,7 +103,7 @@ def run(services: Services, options: argparse.Namespace) -> int:
             stack.enter_context(variants.newest_postgres(services))
         if options.mysql:
             stack.enter_context(variants.mysql(services))
-        urls = stack.enter_context(services.use(rabbitmq4=options.rabbitmq4))
+        urls = stack.enter_context(services.use(rabbitmq4=options.rabbitmq4, fsync=not options.no_fsync))
         return foreground.run(command, {**os.environ, **urls.environment()}, services.pids)
 
 
@@ -160,7 +161,7 @@ def _parser() -> argparse.ArgumentParser:
     verbs.choices["setup"].add_argument(
         "--lowest", action="store_true", help="also install the lowest versions, in .rota/lowest"
     )
-    for server in ("--rabbitmq4", "--newest-postgres", "--mysql"):
+    for server in ("--rabbitmq4", "--newest-postgres", "--mysql", "--no-fsync"):
         verbs.choices["run"].add_argument(server, action="store_true")
     verbs.choices["run"].add_argument("command", nargs=argparse.REMAINDER)
     verbs.choices["demo"].add_argument("stack", nargs="?", help="embedded (the default) or servers")

@@ -66,8 +66,8 @@ def test_a_publication_without_history_is_no_problem(store_url):
 
 
 def test_with_the_remedy_of_doctor_a_subscriber_continues_on_a_new_day(make_postgres):
-    source = make_postgres(settings={"wal_level": "logical", "fsync": "off"}).url
-    target = make_postgres(settings={"wal_retrieve_retry_interval": "100ms", "fsync": "off"}).url
+    source = make_postgres(settings={"wal_level": "logical"}).url
+    target = make_postgres(settings={"wal_retrieve_retry_interval": "100ms"}).url
     open_store(source).migrate()
     with psycopg.connect(source, autocommit=True) as publisher, psycopg.connect(target, autocommit=True) as subscriber:
 

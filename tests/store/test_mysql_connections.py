@@ -1,18 +1,21 @@
 """All connections to MariaDB and MySQL follow the URL's TLS, and Rota leaves one that has become read-only."""
 
+import gc
 import shutil
 import subprocess
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 import sqlalchemy as sa
 from rota import Client, RotaError, Unreachable
 from rota.sched.model.job import Call
 from rota.sched.store import open_store
+from rota.sched.store.transaction import Query, Transaction
 from servers import MariaDB
 from servers.mariadb import FOR_TESTS
 
 from tests.conftest import own
+from tests.sql_servers import database_on, engine_of
 from tests.store.sql import execute
 
 pytestmark = pytest.mark.slow
@@ -119,3 +122,33 @@ def test_a_read_only_connection_is_left(mariadb_url):
     with engine.begin() as connection:
         assert connection.execute(write).rowcount == 1
     engine.dispose()
+
+
+def test_a_connection_that_is_left_keeps_no_lock(mariadb_server):
+    with database_on(mariadb_server) as url, closing(open_store(url)) as store, closing(store.link("test")) as link:
+        store.migrate()
+        link.run(execute(sa.text("set session transaction read only")))
+
+        def steps():
+            yield Query("select count(*) from rota_job")
+            yield Query("delete from rota_job")
+
+        gc.disable()  # it would close the connection at some time
+        try:
+            link.run(Transaction("write", steps, pinned=True))
+            link.run(execute(sa.text("set session lock_wait_timeout = 10")))
+            link.run(execute(sa.text("alter table rota_job comment 'free'")))
+        finally:
+            gc.enable()
+        comment = "select table_comment from information_schema.tables where table_schema = database() and table_name = 'rota_job'"
+        assert link.run(execute(sa.text(comment))) == [("free",)]
+
+
+def test_an_open_transaction_does_not_keep_a_database_of_the_tests(mariadb_server):
+    with database_on(mariadb_server) as url:
+        left_open = engine_of(url).connect()
+        left_open.execute(sa.text("create table charge (id integer)"))
+        left_open.execute(sa.text("insert into charge values (1)"))
+    left_open.invalidate()
+    with pytest.raises(sa.exc.OperationalError, match="Unknown database"):
+        engine_of(url).connect()

@@ -22,7 +22,7 @@ def create_database(server: str, name: str, template: str = "template1", on: Con
         if connection.execute("SELECT FROM pg_database WHERE datname = %s", [name]).fetchone() is None:
             # Postgres does not copy a template while it has connections, not even one of autovacuum.
             connection.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = %s", [template])
-            connection.execute(statement)
+            connection.execute(statement + sql.SQL(" STRATEGY FILE_COPY" if _copies_files(connection) else ""))
     return urlunsplit(urlsplit(server)._replace(path=f"/{name}"))
 
 
@@ -30,6 +30,11 @@ def drop_database(server: str, name: str, on: Connection | None = None) -> None:
     """Drop a database if it exists, and end its connections."""
     with _connected(server, on) as connection:
         connection.execute(sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(name)))
+
+
+def _copies_files(connection: Connection) -> bool:
+    """Whether a copy of the files is the faster way. It needs two checkpoints, which cost little without fsync."""
+    return connection.info.server_version >= 150000 and connection.execute("SHOW fsync").fetchone() == ("off",)
 
 
 def _connected(server: str, on: Connection | None) -> AbstractContextManager[Connection]:

@@ -35,6 +35,8 @@ SETTINGS = {
     "log_timezone": "UTC",
     "log_line_prefix": "%m [%p] ",
 }
+NO_FSYNC = {"fsync": "off", "full_page_writes": "off"}
+"""Settings of a server that never waits for the disk. It survives a crash of its processes, but not of the machine."""
 
 
 class Postgres(Instance):
@@ -109,6 +111,7 @@ class Postgres(Instance):
                 os.chown(secret.name, uid, -1)
             names = [f"--pgdata={self.data.resolve()}", f"--username={USER}", f"--pwfile={secret.name}"]
             rules = ["--auth=scram-sha-256", "--encoding=UTF8", "--locale=C.UTF-8"]
+            rules += ["--no-sync"] * (self.settings["fsync"] == "off")
             command, user = [str(programs / "initdb"), *names, *rules], process.credentials(uid)
             done = subprocess.run(command, cwd="/", capture_output=True, text=True, check=False, **user)
         if done.returncode:

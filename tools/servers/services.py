@@ -27,7 +27,7 @@ from typing import IO, TYPE_CHECKING
 from servers import containers, signals
 from servers.instance import remove
 from servers.mariadb import FOR_TESTS, MariaDB
-from servers.postgres import Postgres
+from servers.postgres import NO_FSYNC, Postgres
 from servers.rabbitmq import RabbitMQ
 from servers.rabbitmq4 import RabbitMQ4
 
@@ -61,20 +61,21 @@ class Services:
     def __init__(self, root: Path) -> None:
         self.folder = Path(root).absolute() / ".rota"
         self.postgres = Postgres(self.folder / "postgres")
+        self.postgres_for_tests = Postgres(self.folder / "postgres-for-tests", settings=NO_FSYNC)
         self.rabbitmq = RabbitMQ(self.folder / "rabbitmq")
         self.rabbitmq4 = RabbitMQ4(self.folder / "rabbitmq4")
         self.mariadb = MariaDB(self.folder / "mariadb", FOR_TESTS)
         self.containers = containers.Compose(root)
 
     @contextlib.contextmanager
-    def use(self, *, rabbitmq4: bool = False) -> Iterator[Urls]:
+    def use(self, *, rabbitmq4: bool = False, fsync: bool = True) -> Iterator[Urls]:
         """Start the servers if necessary, and stop them afterwards unless they are still in use.
 
-        Raises `Missing`, `NotReady`.
+        Without `fsync`, a local Postgres is one that never waits for the disk. It starts empty each time. Raises `Missing`, `NotReady`.
         """
         with self._hold():
             with self.locked():
-                urls = self._start(rabbitmq4=rabbitmq4)
+                urls = self._start(rabbitmq4=rabbitmq4, fsync=fsync)
             yield urls
 
     @contextlib.contextmanager
@@ -92,7 +93,7 @@ class Services:
     def up(self) -> Urls:
         """Start the servers and keep them running until `down`. Raises `Missing`, `NotReady`."""
         with self.locked():
-            urls = self._start(rabbitmq4=False)
+            urls = self._start(rabbitmq4=False, fsync=True)
             self._keep_file.write_text(json.dumps(asdict(urls)), encoding="utf-8")
             return urls
 
@@ -121,7 +122,7 @@ class Services:
     def status(self) -> dict[str, dict[str, object]]:
         """Return the facts about each running server, by name."""
         local: dict[str, dict[str, object]] = {
-            server.name: {"pid": server.pid, "url": server.url, "log": str(server.log)}
+            server.name + " for tests" * (server is self.postgres_for_tests): {"pid": server.pid, "url": server.url, "log": str(server.log)}
             for server in self._local
             if server.running
         }
@@ -129,13 +130,13 @@ class Services:
 
     @property
     def _local(self) -> tuple[Instance, ...]:
-        return self.postgres, self.rabbitmq, self.rabbitmq4, self.mariadb
+        return self.postgres, self.postgres_for_tests, self.rabbitmq, self.rabbitmq4, self.mariadb
 
     @property
     def _keep_file(self) -> Path:
         return self.folder / "services.json"
 
-    def _start(self, *, rabbitmq4: bool) -> Urls:
+    def _start(self, *, rabbitmq4: bool, fsync: bool) -> Urls:
         store, broker = os.environ.get("ROTA_TEST_STORE", ""), os.environ.get("ROTA_TEST_BROKER", "")
         management = os.environ.get("ROTA_TEST_BROKER_MANAGEMENT", "")
         if rabbitmq4 and not broker:
@@ -144,12 +145,15 @@ class Services:
         if (not store or not broker) and self.containers.usable():
             found = self.containers.start(store=not store, broker=not broker)
             return Urls(store or found.store, broker or found.broker, management or found.management)
-        return self._start_local(store, broker, management)
+        return self._start_local(store, broker, management, fsync=fsync)
 
-    def _start_local(self, store: str, broker: str, management: str) -> Urls:
+    def _start_local(self, store: str, broker: str, management: str, *, fsync: bool) -> Urls:
         if not store:
-            self.postgres.start()
-            store = self.postgres.url
+            postgres = self.postgres if fsync else self.postgres_for_tests
+            if not (fsync or postgres.running):
+                postgres.destroy()  # a power failure may have broken its files
+            postgres.start()
+            store = postgres.url
         if not broker:
             self.rabbitmq.start()
             broker, management = self.rabbitmq.url, self.rabbitmq.management_url
@@ -163,6 +167,7 @@ class Services:
 
     def _stop(self) -> None:
         self.mariadb.destroy()
+        self.postgres_for_tests.destroy()
         for server in (self.rabbitmq4, self.rabbitmq, self.postgres):
             server.stop()
         self.containers.stop()

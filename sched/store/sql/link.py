@@ -97,6 +97,8 @@ class Link:
         self.seconds = seconds
         self._connection: sa.Connection | None = None
         self._committing = False
+        self._detached: Any = None
+        """The driver's connection under `_connection`, if SQLAlchemy's pool does not own it."""
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
@@ -158,6 +160,7 @@ class Link:
         if self._sqlite:
             _OPEN.add(self)
         else:  # otherwise SQLAlchemy would roll back and close the connection when a forked child exits
+            self._detached = self._connection.connection.dbapi_connection
             self._connection.detach()
         return self._connection
 
@@ -165,8 +168,14 @@ class Link:
         """Closes the connection. The next `run` opens it again."""
         with _TURN if self._sqlite else nullcontext(), suppress(exc.DBAPIError):
             connection, self._connection = self._connection, None
-            if connection is not None:
-                connection.close()
+            detached, self._detached = self._detached, None
+            if connection is None:
+                return
+            if connection.invalidated and detached is not None:
+                # SQLAlchemy only forgets a detached connection. Its transaction would keep its locks until a garbage collection.
+                with suppress(self._engine.dialect.loaded_dbapi.Error):
+                    detached.close()
+            connection.close()
 
 
 class _LockedError(Exception):
