@@ -97,7 +97,8 @@ def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
     text = (
         f"{run_text(run)} began at {time_text(run['begun_at'])} and took {span_text(run['begun_at'], run['ended_at'])}."
     )
-    if seconds_between(run["due_at"], run["begun_at"]) < LATE:
+    known = run["claimed_at"] and run["begun_at"]  # a row that someone has edited may lack them
+    if not known or seconds_between(run["due_at"], run["begun_at"]) < LATE:
         return Reason("succeeded", f"{text}{end}")
     return Reason("ran_late", f"{text} It was due at {time_text(run['due_at'])}, {_delay(run, status)}{end}")
 

@@ -7,9 +7,7 @@ import re
 import signal
 import urllib.error
 import urllib.request
-from contextlib import closing
 from pathlib import Path
-from socket import create_server
 
 from rota import Client
 from rota.sched.model.job import Call
@@ -33,8 +31,7 @@ def read(url):
 
 
 def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url, tmp_path):
-    with closing(create_server(("127.0.0.1", 0))) as free:
-        port = free.getsockname()[1]
+    port = process.free_port()
     with fleet_on(store_url, broker_url, tmp_path) as fleet:
         fleet.env["ROTA_METRICS"] = f"127.0.0.1:{port}"
         scheduler = fleet.start("scheduler")
@@ -43,7 +40,9 @@ def test_dashboard_and_alerts_use_only_metrics_that_exist(store_url, broker_url,
         fleet.until_working()
         with Client.open(fleet.store) as client:
             client.submit_many([Call("noop", {}, "demo")] * 50)
-        members = [f"http://127.0.0.1:{port + n}" for n in range(2)]
+        following = fleet.until("a port", lambda: re.search(r"health are at http://[\d.]+:(\d+)", fleet.log_of(worker)))
+        assert port < int(following[1]) < port + 100  # another test may have the very next one
+        members = [f"http://127.0.0.1:{each}" for each in (port, following[1])]
         fleet.until("all runs", lambda: 'outcome="succeeded"} 5' in read(f"{members[1]}/metrics")[1])
         texts = [read(f"{each}/metrics")[1] for each in members]
         assert 'rota_start_seconds_bucket{kind="worker",le="+Inf"} 5' in texts[1]

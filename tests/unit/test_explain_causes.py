@@ -55,6 +55,15 @@ def test_a_late_run_that_had_to_start_again_says_so(box):
     assert "had to start again" in box.client.explain(job)[0].text
 
 
+@pytest.mark.parametrize("missing", ["claimed_at", "begun_at"])
+def test_a_success_without_one_of_its_times_is_explained(box, missing):
+    job = box.client.submit(report.call()).id
+    box.run_due()
+    view = box.client.get(job)
+    view.history[0].update({"due_at": "2029-01-01T00:00:00Z", missing: None})
+    assert [each.code for each in explain(view, box.client.status(), job)] == ["succeeded"]
+
+
 def test_a_job_names_the_cause_of_the_innermost_member_of_its_batch(box, held):
     outer = box.client.submit(report.call(), needs=[Submission(report.call(), needs=[held])])
     assert any(each.text.startswith(f"It needs job {short(held)}") for each in box.client.explain(outer))

@@ -122,7 +122,11 @@ class Services:
     def status(self) -> dict[str, dict[str, object]]:
         """Return the facts about each running server, by name."""
         local: dict[str, dict[str, object]] = {
-            server.name + " for tests" * (server is self.postgres_for_tests): {"pid": server.pid, "url": server.url, "log": str(server.log)}
+            server.name + " for tests" * (server is self.postgres_for_tests): {
+                "pid": server.pid,
+                "url": server.url,
+                "log": str(server.log),
+            }
             for server in self._local
             if server.running
         }
