@@ -51,7 +51,7 @@ class Stack:
     params=[
         pytest.param("postgres", marks=pytest.mark.slow),
         pytest.param("mariadb", marks=pytest.mark.slow),
-        "sqlite",
+        pytest.param("sqlite", marks=pytest.mark.slow),  # the sandbox has the same store
         "sandbox",
     ],
 )

@@ -165,6 +165,7 @@ def slow_next(expression, tz, after):
 
 
 @pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.slow
 def test_ticks_months_ahead_equal_those_of_the_slow_implementation(part):
     """From any instant, across any clock changes in between."""
     rng = random.Random(f"{SEED} ahead {part}")

@@ -84,6 +84,7 @@ def test_a_successor_takes_the_place_of_a_worn_process_that_dies():
     assert place.living() == [new]
 
 
+@pytest.mark.slow
 def test_retired_processes_do_not_pile_up(caplog):
     place = worn_place()
     for _ in range(50):
