@@ -37,6 +37,7 @@ SETTINGS = {
 }
 NO_FSYNC = {"fsync": "off", "full_page_writes": "off"}
 """Settings of a server that never waits for the disk. It survives a crash of its processes, but not of the machine."""
+MEMORY, ENOUGH_BYTES = Path("/dev/shm"), 4 * 2**30
 
 
 class Postgres(Instance):
@@ -92,15 +93,20 @@ class Postgres(Instance):
     def _make_data_folder(self, uid: int | None) -> None:
         """Create an empty data folder that the server's user owns and has access to."""
         place = self.data
-        if uid is not None and not may_enter(self.folder, uid, pwd.getpwuid(uid).pw_gid):
+        if elsewhere := self._elsewhere(uid):
             digest = hashlib.sha256(str(self.folder).encode()).hexdigest()[:16]
-            place = Path("/var/tmp") / f"rota-postgres-{digest}"
-            # Never follow a link here: every user can create one in /var/tmp.
+            place = elsewhere / f"rota-postgres-{digest}"
+            # Never follow a link here: every user can create one in that folder.
             place.unlink() if place.is_symlink() else remove(place)
             self.data.symlink_to(place)
         place.mkdir(mode=0o700)
         if uid is not None:
             os.chown(place, uid, pwd.getpwuid(uid).pw_gid)
+
+    def _elsewhere(self, uid: int | None) -> Path | None:
+        """Return the parent of the data folder, unless that is the server's own folder."""
+        closed = uid is not None and not may_enter(self.folder, uid, pwd.getpwuid(uid).pw_gid)
+        return Path("/var/tmp") if closed else None
 
     def _initdb(self, programs: Path, uid: int | None) -> None:
         # The server's user has access to /var/tmp, but perhaps not to TMPDIR.
@@ -149,6 +155,17 @@ class Postgres(Instance):
                 return False
             made.touch()
         return True
+
+
+class PostgresInMemory(Postgres):
+    """A server without fsync, whose data is in memory if there is room. Each database of a test is hundreds of new files."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder, settings=NO_FSYNC)
+
+    def _elsewhere(self, uid: int | None) -> Path | None:
+        room = os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free >= ENOUGH_BYTES
+        return MEMORY if room else super()._elsewhere(uid)
 
 
 def quick_verifier(password: str) -> str:

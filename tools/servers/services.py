@@ -27,7 +27,7 @@ from typing import IO, TYPE_CHECKING
 from servers import containers, signals
 from servers.instance import remove
 from servers.mariadb import FOR_TESTS, MariaDB
-from servers.postgres import NO_FSYNC, Postgres
+from servers.postgres import Postgres, PostgresInMemory
 from servers.rabbitmq import RabbitMQ
 from servers.rabbitmq4 import RabbitMQ4
 
@@ -61,7 +61,7 @@ class Services:
     def __init__(self, root: Path) -> None:
         self.folder = Path(root).absolute() / ".rota"
         self.postgres = Postgres(self.folder / "postgres")
-        self.postgres_for_tests = Postgres(self.folder / "postgres-for-tests", settings=NO_FSYNC)
+        self.postgres_for_tests = PostgresInMemory(self.folder / "postgres-for-tests")
         self.rabbitmq = RabbitMQ(self.folder / "rabbitmq")
         self.rabbitmq4 = RabbitMQ4(self.folder / "rabbitmq4")
         self.mariadb = MariaDB(self.folder / "mariadb", FOR_TESTS)
