@@ -245,7 +245,7 @@ def fields(node: Any) -> list[Field]:
     return [field for base in bases for field in fields(source(base))] + [
         Field(code(each.target), code(each.annotation), code(each.value), doc(ast.Module([below], [])))
         for each, below in zip(node.body, [*node.body[1:], ast.Pass()], strict=True)
-        if isinstance(each, ast.AnnAssign)
+        if isinstance(each, ast.AnnAssign) and not code(each.target).startswith("_")
     ]
 
 

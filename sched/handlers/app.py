@@ -24,6 +24,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.urls import check_url
 from rota.sched.base.weights import check_weights
+from rota.sched.handlers import copied_calls
 from rota.sched.handlers.callables import declared
 from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions
@@ -132,6 +133,7 @@ class App:
         self.store = store if store is None or callable(store) else check_url(store, name)
         self.qualified, self.inherit_tenant = qualified, inherit_tenant
         self.weights = {} if weights is None else check_weights(weights)
+        self._token = copied_calls.register(self)
         self.dead_handler: Handler[..., Any] | None = None
         self.submit_hooks: list[SubmitHook] = []
         self._packages: list[tuple[str, tuple[str, ...] | None]] = []
@@ -139,6 +141,11 @@ class App:
         self.schedules: dict[str, NamedSchedule] = {}
         self.run_hooks: list[Hook] = []
         self.worker_hooks: list[Hook] = []
+
+    def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]:
+        handler, own = self.handlers.get(call.handler), bool(self.store or self.submit_hooks)
+        module = handler and getattr(handler.function, "__module__", None)
+        return copied_calls.restored, (self._token, self.name, module, (call.handler, call.args, call.queue), own)
 
     def __repr__(self) -> str:
         return f"<App {self.name}: {len(self.handlers)} handlers>"

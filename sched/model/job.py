@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self, TypedDict
+from dataclasses import KW_ONLY, InitVar, dataclass
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self, SupportsIndex, TypedDict
 
 from rota.sched.base.errors import Conflict
 from rota.sched.base.shell import argument
@@ -92,6 +92,8 @@ class Origin(Protocol):
     @property
     def submit_hooks(self) -> Sequence[Callable[[Call], Mapping[str, Any] | None]]: ...
 
+    def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]: ...
+
 
 class _OfApp(_Typed):
     """Remembers the app of a call, in the same way."""
@@ -115,6 +117,17 @@ class Call(_OfApp):
     handler: str
     args: dict[str, Any]
     queue: str | None = None
+    _: KW_ONLY
+    _like: InitVar[Call | None] = None
+    """`dataclasses.replace` reads this attribute of the original, which is the original itself (see below)."""
+
+    def __post_init__(self, _like: Call | None) -> None:
+        if _like is not None:
+            self.of(_like.app, _like.returns)
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> Any:
+        """A copy, and a pickle, belong to the same app."""
+        return object.__reduce_ex__(self, protocol) if self.app is None else self.app._recipe(self)  # noqa: SLF001
 
     def submit(
         self, when: When | None = None, *, connection: object | None = None, **options: Unpack[Options]
@@ -137,6 +150,8 @@ class Call(_OfApp):
 
         return await default.asubmit(self, Once() if when is None else when, connection, options)
 
+
+Call._like = property(lambda call: call)  # type: ignore[attr-defined]  # noqa: SLF001
 
 INHERITED = {
     "queue": "text",
@@ -212,6 +227,12 @@ class JobRef(_Typed):
     id: str
     duplicate: bool
     cancelled: str | None = None
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, _: object) -> Self:
+        return self
 
 
 def repetition(

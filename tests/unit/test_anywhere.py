@@ -1,7 +1,10 @@
 """Submits without a client, and what a job inherits from hooks and from the run that submits it."""
 
 import asyncio
+import copy
+import dataclasses
 import os
+import pickle
 import subprocess
 import sys
 import threading
@@ -13,6 +16,8 @@ from rota import App, Call, Client, Context, Retry, Submission, Unreachable, Usa
 from rota.sched.client import default
 from rota.sched.store import open_store
 from rota.testing import Sandbox
+
+from tests import forks
 
 request_id = ContextVar("request_id", default=None)
 
@@ -44,6 +49,27 @@ def stores(tmp_path, monkeypatch):
 def stored(url):
     with Client.open(url) as client:
         return len(list(client.jobs()))
+
+
+def test_a_copy_of_a_call_goes_to_the_same_store_with_the_same_type_of_result(stores):
+    call = shop(store=stores[1])[1].call(1)
+    copies = [copy.copy(call), copy.deepcopy(call), dataclasses.replace(call), pickle.loads(pickle.dumps(call))]
+    assert [(each, copy.deepcopy(each.submit()).returns) for each in copies] == [(call, call.returns)] * 4
+    assert [stored(url) for url in stores] == [0, 4]
+
+
+def test_a_pickled_call_finds_its_app_in_another_process_or_is_refused(stores, tmp_path):
+    source = f"import rota\napp = rota.App('far', store={stores[1]!r})\n@app.handler\ndef pay(): ...\n"
+    (tmp_path / "far.py").write_text(source)
+
+    def python(code):
+        return forks.run([forks.PYTHON, "-c", f"import pickle; {code}"], cwd=tmp_path)
+
+    python("import far; open('call', 'wb').write(pickle.dumps(far.pay.call()))")
+    assert python(load := "pickle.load(open('call', 'rb')).submit()").returncode == 0
+    (tmp_path / "far.py").unlink()
+    assert "import that app before" in python(load).stderr
+    assert [stored(url) for url in stores] == [0, 1]
 
 
 def test_a_call_goes_to_the_store_of_its_app_or_else_to_that_of_the_environment(stores):
