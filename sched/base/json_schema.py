@@ -29,6 +29,9 @@ _WIDEST = 1024
 _EXACT = 2**53
 """From here on, a float stands for several whole numbers."""
 
+UNSET = "rota:unset"
+"""A key that any object may have: it names the fields of a model that are not set (`handlers/unset_fields.py`)."""
+
 
 def is_simple(value: object) -> bool:
     """Whether a value is ASCII text or a small whole number, which need no further check. Most arguments are."""
@@ -257,7 +260,7 @@ def linked(schema: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _unknown(schema: Mapping[str, Any], value: Mapping[str, Any]) -> Iterator[str]:
-    return (str(name) for name in value if name not in schema.get("properties", ()))
+    return (str(name) for name in value if name not in schema.get("properties", ()) and name != UNSET)
 
 
 def _members(schema: Mapping[str, Any], value: Any) -> Iterator[tuple[str | int, Mapping[str, Any], Any]]:
@@ -268,7 +271,7 @@ def _members(schema: Mapping[str, Any], value: Any) -> Iterator[tuple[str | int,
         for name, member in value.items():
             if names is not None:
                 yield name, names, name
-            inner = known.get(name, others)
+            inner = None if name == UNSET else known.get(name, others)
             if isinstance(inner, dict):
                 yield name, inner, member
     elif isinstance(value, list):

@@ -18,8 +18,9 @@ from pydantic.json_schema import GenerateJsonSchema
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.base.json_schema import as_json, fault, linked, rounded
+from rota.sched.base.json_schema import UNSET, as_json, fault, linked, rounded
 from rota.sched.base.storable import loads
+from rota.sched.handlers import unset_fields
 from rota.sched.handlers.round_trip import TIMES, has_fields, loses, same
 
 if TYPE_CHECKING:
@@ -70,6 +71,11 @@ class Converter:
             raise UsageError(f"{wrong} in its JSON: {_OWN_JSON[found.keyword]}")
         return whole[0]
 
+    def dump_argument(self, value: Any, path: str) -> Any:
+        """Like `dump`, but the JSON also says which fields of models are set. A result has no such mark."""
+        unset_fields.mark(value, dumped := self.dump(value, path))
+        return dumped
+
     def load(self, value: Any, path: str) -> Any:
         """Returns JSON as the annotated type. Raises UsageError if the annotation does not accept it."""
         self._check_numbers(value, path)
@@ -83,13 +89,17 @@ class Converter:
         found = fault(self._accepted, value)
         if found is not None:
             raise UsageError(found.text(path))
+        marked = UNSET in (text := json.dumps(value))
         try:
             # As Python objects, a union of date and datetime would take the text of a datetime for a date.
-            return self._adapter.validate_json(json.dumps(value))
+            loaded = self._adapter.validate_json(json.dumps(unset_fields.unmarked(value)) if marked else text)
         except ValidationError as error:
             first = error.errors(include_url=False, include_context=False)[0]
             place = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in first["loc"])
             raise UsageError(f"{path}{place} is {quoted(first['input'])}: {first['msg']}") from None
+        if marked:
+            unset_fields.restore(loaded, value)
+        return loaded
 
     def check(self, given: Any, dumped: Any, path: str, reader: str = "the handler") -> None:
         """Raises UsageError if `reader` could not load `dumped`, or would load another value than the given one.
@@ -152,7 +162,7 @@ class Conversion:
 
     def dump(self, args: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the arguments as JSON. Raises UsageError for a value that JSON cannot express."""
-        return {**args, **{name: each.dump(args[name], path) for name, each, path in self._converted(args)}}
+        return {**args, **{name: each.dump_argument(args[name], path) for name, each, path in self._converted(args)}}
 
     def load(self, args: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the arguments as the handler receives them. Raises UsageError for a value that its annotation does not accept."""

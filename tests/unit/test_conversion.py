@@ -12,14 +12,14 @@ from enum import Enum, Flag, StrEnum
 from functools import cached_property
 from operator import or_
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
-from uuid import UUID
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
-from pydantic import BaseModel, Field, PlainSerializer, SecretStr, computed_field, field_validator
+from pydantic import BaseModel, Field, PlainSerializer, SecretStr, TypeAdapter, computed_field, field_validator
 from pydantic_core import to_jsonable_python
 from rota import Client
 from rota.sched.base.errors import UsageError
@@ -472,6 +472,54 @@ def test_a_number_that_stays_equal_arrives_with_the_annotated_type(hint, value, 
     args = handler.call(value).args
     check_args(handler.schema, args, "echo")
     assert repr(handler.invoke(None, args)) == repr(expected)
+
+
+class Patch(BaseModel):
+    name: str | None = None
+    email: str | None = Field(None, alias="mail")
+
+
+class Stamped(Patch, extra="forbid"):
+    id: UUID = Field(default_factory=uuid4)
+
+
+class Cat(BaseModel):
+    kind: Literal["cat"] = "cat"
+
+
+class Dog(BaseModel, extra="allow"):
+    kind: Literal["dog"] = "dog"
+    patches: list[Patch] = []
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Patch, Patch(name="Ann")),
+        (Patch, Patch(mail=None)),
+        (Stamped, Stamped(name="Ann")),
+        (Cat | Dog, Dog(patches=[Patch(), Patch(name="Ann")], more=1)),
+        (dict[int, Patch], {2: Patch(name="Ann"), 1: Patch(mail="a@example.com")}),
+        (tuple[Stamped, Patch], (Stamped(), Patch())),
+    ],
+)
+def test_a_model_keeps_its_values_and_which_of_its_fields_are_set(hint, value):
+    handler = echo(hint)
+    args = json.loads(json.dumps(handler.call(value).args))
+    check_args(handler.schema, args, "echo")
+    arrived, adapter = handler.invoke(None, args), TypeAdapter(hint)
+    assert arrived == value
+    assert adapter.dump_python(arrived, exclude_unset=True) == adapter.dump_python(value, exclude_unset=True)
+
+
+def test_a_default_that_is_not_set_keeps_its_value_of_the_submit():
+    class Order(BaseModel):
+        company: str = Field(default_factory=lambda: companies[-1])
+
+    companies, handler = ["north"], echo(Order)
+    args = handler.call(Order()).args
+    companies.append("south")
+    assert handler.invoke(None, args).company == "north"
 
 
 class Aliased(BaseModel):
