@@ -11,7 +11,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.parent import Parent
 from rota.sched.model.policy import NO_POLICY
 from rota.sched.model.states import LOSSES_LIMIT
-from rota.workers.writes import NOTHING, Pending
+from rota.workers.handover import NOTHING, Pending
 
 if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
@@ -64,6 +64,8 @@ class Attempt:
     pending: the writes and jobs that commit with the run's completion.
     joined: an open transaction has taken over pending writes.
     over: the handler has ended, so nothing more can become pending.
+    returned: it has ended without an error.
+    warned: the warnings that the attempt has logged.
     unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     """
@@ -93,6 +95,8 @@ class Attempt:
     pending: Pending = NOTHING
     joined: bool = False
     over: bool = False
+    returned: bool = False
+    warned: tuple[str, ...] = ()
     unsure: bool = False
 
     def arguments(self) -> dict[str, Any]:

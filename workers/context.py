@@ -18,14 +18,15 @@ from rota.sched.base.storable import clean
 from rota.sched.client.plans import all_or_none, in_batches, undone_if_refused
 from rota.sched.model.family import check_once
 from rota.sched.model.parent import PARENT
-from rota.sched.model.request import REASON_LIMIT, new_job, new_jobs
+from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common import waiters
 from rota.sched.store.common.submit_needs import keeping_needs, submit_jobs
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers import call_handler, results, writes
-from rota.workers.judge_attempt import unsure
-from rota.workers.transaction import HandlerTransaction, check
+from rota.workers.handover import MOST_WRITES
+from rota.workers.judge_attempt import ONE_BLOCK, unsure
+from rota.workers.transaction import HandlerTransaction, check, superseded
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
@@ -39,9 +40,10 @@ if TYPE_CHECKING:
     from rota.sched.model.needs import BatchMember
     from rota.sched.model.request import Options, Submittable
     from rota.sched.store.common.waiters import Place
-    from rota.sched.store.transaction import Transaction, Work
+    from rota.sched.store.transaction import Steps, Transaction, Work
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
+    from rota.workers.handover import Pending
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -111,17 +113,23 @@ class RunContext:
             self._record(writes.of_statement(statement, parameters, self._pools.write_engine.dialect))
 
     def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
-        self._record(writes.of_jobs([self._job(call, when, options)]))
+        if options.get("needs") is None:
+            self._record(writes.of_jobs([self._job(call, when, options)], {}))
+            return
+        shared = graph({**self._attempt.pending.known})
+        job = self._as_parent(shared.waiter, call, Once() if when is None else when, options)
+        self._record(writes.of_jobs([job], shared.known))
 
     def add_members(self, items: Iterable[Submittable]) -> None:
         keeping_needs(self._pools.store)
-        jobs = self._as_parent(new_jobs, items)
-        if len(jobs) > writes.MOST_WRITES:
+        shared = graph({**self._attempt.pending.known})
+        jobs = self._as_parent(new_jobs, items, shared)
+        if len(jobs) > MOST_WRITES:
             remedy = "add one member that has the others as its needs"
-            raise UsageError(f"{len(jobs)} members are more than the {writes.MOST_WRITES} that a run can add: {remedy}")
+            raise UsageError(f"{len(jobs)} members are more than the {MOST_WRITES} that a run can add: {remedy}")
         for job in jobs:
             check_once(job)
-        self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs]))
+        self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs], shared.known))
 
     def members(self) -> Iterator[BatchMember]:
         after = None
@@ -143,7 +151,7 @@ class RunContext:
     def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
         return waiters.members(keeping_needs(self._pools.store), self.job_id, after)
 
-    def _record(self, more: writes.Pending) -> None:
+    def _record(self, more: Pending) -> None:
         attempt = self._attempt
         if self._pools.forked:
             raise Refused(f"a forked process cannot write for run {attempt.run.key}: pass the data to the handler")
@@ -169,7 +177,7 @@ class RunContext:
             each.check_inside()
 
     def _refuse_if_pending(self, what: str, remedy: str) -> None:
-        if self._attempt.pending is not writes.NOTHING and not self._open:
+        if self._attempt.pending.writes and not self._open:
             raise Refused(f"{what} would be stored before the pending writes of run {self._attempt.run.key}: {remedy}")
 
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
@@ -212,8 +220,20 @@ class RunContext:
         submits = [submit_jobs(self._pools.store, batch, own_transaction=own) for batch in in_batches(jobs)]
         atomic = own or (len(jobs) < 2 and not any(job.needs for job in jobs))
         for txn in map(all_or_none, submits) if atomic else [undone_if_refused(all_or_none(*submits))]:
-            refs += yield getattr(via, method)(txn)
+            refs += yield getattr(via, method)(self._fenced(txn) if own else txn)
         return refs
+
+    def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
+        """Makes a request raise Superseded if Rota has given up the attempt. What a handler does after its success still counts."""
+        attempt = self._attempt
+
+        def steps() -> Steps[T]:
+            holds = not attempt.given_up and (yield from self._pools.store.holds(attempt.run.key, attempt.run.fence))
+            if not (holds or attempt.returned or attempt.committing):
+                raise superseded(attempt)
+            return (yield from txn.steps())
+
+        return txn.with_steps(steps)
 
     def progress(self, fraction: float, note: str = "") -> None:
         if not isinstance(fraction, Real | Decimal) or not 0 <= float(fraction) <= 1:
@@ -235,6 +255,13 @@ class RunContext:
     def _checkpoint(self, value: Any, run: Callable[..., Any]) -> Work[None]:
         text = results.checkpoint(value)
         self._refuse_if_pending("the checkpoint", "use ctx.transaction(checkpoint=...), which commits both")
+        if self._attempt.pending.jobs and not self._open:
+            raise Refused(
+                f"the next attempt of run {self._attempt.run.key} would continue at this checkpoint, without the jobs that wait for "
+                "its completion: call ctx.follow and ctx.add_members after the last checkpoint, or use ctx.submit"
+            )
+        if self._attempt.completed:
+            raise Refused(f"run {self._attempt.run.key} was already completed, so it has no checkpoint: {ONE_BLOCK}")
         if self._attempt.unsure:
             raise unsure(self._attempt)
         if not self._open:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it

@@ -27,12 +27,10 @@ class IsolatedError(Exception):
 
 def log_attempt(attempt: Attempt, end: End) -> None:
     """Logs why an attempt has ended, unless it simply succeeded. The texts of an end contain no recognizable secrets."""
-    if (end.error or end.reason) and end.kind != "dead":
+    if (end.error or end.reason) and not end.dies:
         error = json.loads(end.error) if end.error else None
         why = f"{error['type']}: {error['message']}" if error else end.reason
-        # After the commit, the run has succeeded. So no retry and no dead run will show that the rest of the handler has failed.
-        level = logging.WARNING if error and error.get("after_commit") else logging.INFO
-        log.log(level, "run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
+        log.info("run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
     elif attempt.superseded:
         log.info("run %s was taken from attempt %s (fence %s)", end.key, attempt.run.attempt, end.fence)
 

@@ -7,14 +7,15 @@ after any error, even if the answer to its commit was lost. The code blocks. `wr
 from __future__ import annotations
 
 import time
-from bisect import bisect_right
-from itertools import accumulate
-from typing import TYPE_CHECKING, NamedTuple
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Unreachable
-from rota.sched.client.plans import all_or_none
-from rota.sched.store.common.submit_needs import submit_jobs
+from rota.sched.store.common.forbid_commit import drop_if_changed
+from rota.sched.store.transaction import run_now
 from rota.sched.store.user_writes import Patience, WriteFailed
+from rota.workers.handover import hand_over
 from rota.workers.judge_attempt import judge
 from rota.workers.transaction import superseded
 
@@ -25,8 +26,10 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
+    from rota.workers.handover import Pending
 
     Group = Sequence[tuple[Attempt, End]]
 
@@ -50,32 +53,44 @@ class Failure(NamedTuple):
     away: bool = False
 
 
+@dataclass
+class _Shared:
+    """The transaction of a group, as `hand_over` uses it. `ends` has the run of each write."""
+
+    store: Store
+    connection: sa.Connection
+    patience: Patience
+    ends: Sequence[End] = ()
+
+    def settle(self, ends: Sequence[End]) -> dict[RunKey, Standing]:
+        return self.store.complete(self.connection, ends, self.patience)
+
+    def execute(self, runs: Sequence[tuple[End, Pending]]) -> None:
+        self.ends = [end for end, pending in runs for _ in pending.writes]
+        self.store.execute_writes(self.connection, [write for _, pending in runs for write in pending.writes])
+
+    def drive(self, txn: Transaction[Any]) -> Any:
+        return self.store.drive(self.connection, txn)
+
+
 def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, Standing] | Failure:
     """Commits a group. Returns the runs whose end the store has rejected, with their current state."""
-    store, accepted = pools.store, list[int]()
+    store, runs = pools.store, [(end, attempt.pending) for attempt, end in group]
     try:
-        with pools.write_engine.connect() as connection:
+        with pools.write_engine.connect() as connection, ExitStack() as afterwards:
+            afterwards.callback(drop_if_changed, connection)
             connection.begin()
             with store.seal(connection):
-                refused = store.complete(connection, [end for _, end in group], patience)
-                accepted += [n for n, (_, end) in enumerate(group) if end.key not in refused]
-                _execute(store, connection, [group[n][0] for n in accepted])
+                refused = run_now(hand_over(store, via := _Shared(store, connection, patience), runs))
             connection.commit()
     except WriteFailed as failed:
-        ends = list(accumulate(len(group[n][0].pending.writes) for n in accepted))
-        suspect = None if failed.position is None else accepted[bisect_right(ends, failed.position)]
+        suspect = None if failed.position is None else [end for _, end in group].index(via.ends[failed.position])
         return _failure(store, failed.__cause__ or failed)._replace(suspect=suspect, away=False)
     except BaseException as error:  # noqa: BLE001 - SQLAlchemy calls functions of the user, which may raise anything
         return _failure(store, error)
     finally:
         pools.used = time.monotonic()
     return refused
-
-
-def _execute(store: Store, connection: sa.Connection, attempts: Sequence[Attempt]) -> None:
-    store.execute_writes(connection, [write for attempt in attempts for write in attempt.pending.writes])
-    if jobs := [job for attempt in attempts for job in attempt.pending.jobs]:
-        store.drive(connection, all_or_none(submit_jobs(store, jobs, own_transaction=False)))
 
 
 def _failure(store: Store, error: BaseException) -> Failure:

@@ -171,7 +171,7 @@ class _Child:
             value, error = origin.copy().run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
-        attempt.over, jitter = True, random.random()  # noqa: S311 - jitter
+        attempt.over, attempt.returned, jitter = True, error is None, random.random()  # noqa: S311 - jitter
         end = end_alone(
             self._pools, attempt, judge(attempt, value, error, jitter, time.monotonic() - attempt.began), jitter
         )

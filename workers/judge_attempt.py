@@ -13,7 +13,7 @@ from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
-from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.attempts import NO_RESULT, SPOILED, End
 from rota.sched.model.gates import StoredLimit
 from rota.sched.model.policy import Retry
 from rota.sched.model.run import entry, pause_without_handler
@@ -30,6 +30,7 @@ FORGIVEN = 20
 """So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
 DETAILS = "_rota_details"
 """An error can have a dict under this attribute, whose values the store keeps with it. The backend for `django.tasks` does so."""
+ONE_BLOCK = "a block completes the run, so make it the last step, and give each earlier block checkpoint=..."
 _SUSPECT = 2
 """After so many errors, a run may be the cause of its next one (`End.hold_again`)."""
 _SHORTEST_PAUSE = 0.001
@@ -82,13 +83,14 @@ def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:
     refusal = UsageError(
         f"RetryAfter has limit='key', but {cause}: give the handler a Limit with key=, or use limit=True"
     )
+    refusal.__cause__ = error.__cause__
     return refusal.with_traceback(error.__traceback__)
 
 
 def has_failed(end: End, error: BaseException | None) -> bool:
     """Whether an attempt counts as a failure of its handler. An error does so even if it has cost the run no attempt."""
     forgiven = end.kind == "snooze" and not isinstance(error, Snooze | UnknownArgument)
-    return forgiven or end.kind in {"retry", "dead"}
+    return forgiven or end.kind == "retry" or end.dies
 
 
 def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
@@ -132,6 +134,10 @@ def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -
 def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:
     """Returns the end after the handler's own transaction has completed the run. A result set in the transaction stays."""
     entry = None if error is None else describe(attempt.run.attempt, error, after_commit=True)
+    if error is not None and not isinstance(error, Cancel | asyncio.CancelledError):
+        why = f"it failed after its transaction had completed it, with {_summary(error)}"
+        why += "" if ONE_BLOCK in why else f"; {ONE_BLOCK}"
+        return attempt.end("completed", why, error=entry, spoiled=True, policy=attempt.run.policy)
     if attempt.kept:
         return attempt.end("completed", error=entry)
     if error is not None and attempt.result is None:
@@ -160,7 +166,7 @@ def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: flo
         return attempt.end("snooze", error=entry, seconds=OUTAGE.delay(run.failures + 1, random))
     policy = attempt.policy.retrying(attempt.handler.retry)
     seconds = error.seconds if isinstance(error, RetryAfter) else policy.delay(run.attempt, random)
-    summary = f"{_name(error)}: {_text(error)}"
+    summary = _summary(error)
     if isinstance(error, NoRetry):
         final = _text(error) or "its handler raised NoRetry"
     elif not (policy.wants(error) or isinstance(error, RetryAfter)):
@@ -202,7 +208,7 @@ def describe(attempt: int, error: BaseException, *, trace: str | None = None, af
         "traceback": clean(mask_text(lines))[-_TRACEBACK_LIMIT:],
     }
     if after_commit:
-        entry["after_commit"] = True
+        entry[SPOILED] = True
     return json.dumps(entry, ensure_ascii=False)
 
 
@@ -218,10 +224,16 @@ def _name(error: BaseException) -> str:
     return type(error).__name__[:200]
 
 
+def _summary(error: BaseException) -> str:
+    return f"{_name(error)}: {_text(error)}"
+
+
 def _text(error: BaseException) -> str:
     """Returns the text of an error, with limited length. Works even if the error's `__str__` raises."""
     try:
         text = str(error)
+        if isinstance(error, RetryAfter) and (cause := error.__cause__) is not None:  # its own text says only when
+            text = f"{_name(cause)}: {cause}; {text}"
     except Exception as raised:  # noqa: BLE001 - a user's __str__
         return f"(its text raised {_name(raised)})"
     return clean(mask_text(text[: 4 * _MESSAGE_LIMIT]))[:_MESSAGE_LIMIT]

@@ -35,7 +35,7 @@ from rota.sched.broker import parked
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, until_first
-from rota.sched.model.attempts import Begins, End
+from rota.sched.model.attempts import SPOILED, Begins, End
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.run import entry
 from rota.sched.model.states import is_idle, of_later_release
@@ -43,11 +43,11 @@ from rota.workers import failure_log
 from rota.workers.attempt import Attempt, Bundle, DeliveredRun
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.garbage import Threshold
+from rota.workers.handover import NOTHING
 from rota.workers.judge_attempt import after_lost_commit, has_failed, judge
 from rota.workers.message_upkeep import MessageUpkeep
 from rota.workers.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.write_lanes import WriteLanes
-from rota.workers.writes import NOTHING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -280,7 +280,7 @@ class Pipeline:
         ended = [each for each in ended if not each[0].released]
         for attempt, value, error in ended:
             _average(self.run_seconds, attempt.delivered.queue, attempt.took)
-            attempt.over = True
+            attempt.over, attempt.returned = True, error is None
             if value is None and error is None and attempt.plain:  # the rest would cost a short run a tenth of its time
                 self._outbox.append((attempt, End(attempt.run.key, attempt.run.fence, "succeeded")))
                 self._filled.set()
@@ -297,8 +297,8 @@ class Pipeline:
         failure_log.log_attempt(attempt, end)
         attempt.result = None
         if has_failed(end, error) and not attempt.dropped:
-            self.stats.trends.failed(attempt.run.handler, dead=end.kind == "dead")
-        if end.kind == "dead" and not attempt.dropped:
+            self.stats.trends.failed(attempt.run.handler, dead=end.dies)
+        if end.dies and not attempt.dropped:
             attempt.error = error
         elif error is not None:
             failure_log.release(error)
@@ -349,10 +349,12 @@ class Pipeline:
                     each[0].sent = True
                     refused |= await self._write([each])
                 return refused
-            ((_, end),) = batch
+            ((attempt, end),) = batch
             log.error("run %s: the store rejects its end: %s", end.key, error)  # noqa: TRY400 - the message is enough
             reason = f"the handler's result or error cannot be stored: {error}"
-            return await self.end_link.run(self.store.settle([end._replace(reason=reason, result=None, error=None)]))
+            mark = json.dumps({"attempt": attempt.run.attempt, "type": "StoreFault", "message": "", SPOILED: True})
+            plain = end._replace(reason=reason, result=None, error=mark if end.spoiled else None)
+            return await self.end_link.run(self.store.settle([plain]))
 
     def _acknowledge(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
         """Settles the messages of runs whose ends are stored."""
@@ -362,7 +364,7 @@ class Pipeline:
             if end.kind == "succeeded" and not refused:
                 self._messages.ack(attempt.delivered)
                 continue
-            if end.kind == "dead" and not (end.key in refused and refused[end.key].locked):
+            if end.dies and not (end.key in refused and refused[end.key].locked):
                 _log_death(attempt, end, refused.get(end.key))
             if end.key in refused:
                 self._refused(attempt, end, refused[end.key])
@@ -374,7 +376,7 @@ class Pipeline:
                 self._messages.reject(attempt.delivered)
             else:
                 self._messages.ack(attempt.delivered)
-        kinds: Counter[str] = Counter([end.kind for _, end in stored])
+        kinds: Counter[str] = Counter(["dead" if end.spoiled else end.kind for _, end in stored])
         kinds["succeeded"] += kinds.pop("completed", 0)
         for kind, number in kinds.items():
             self.stats.ended(kind, number)
@@ -424,6 +426,10 @@ class Pipeline:
 
     def _count_refused(self, attempt: Attempt, end: End) -> None:
         if attempt.completed:
+            if end.spoiled:
+                log.error(
+                    "run %s counts as succeeded, because this worker was declared dead, but %s", end.key, end.reason
+                )
             self.stats.ended("succeeded")
             return
         self._taken.append(attempt.run)

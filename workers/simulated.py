@@ -83,7 +83,7 @@ class SimulatedWorker:
 
         defers: the caller can deliver a message again later, as a broker does. Otherwise each retry waits in the store.
         """
-        attempt.over, attempt.error = True, error
+        attempt.over, attempt.returned, attempt.error = True, error is None, error
         end = judge(attempt, value, error, 0.5)
         if attempt.pending:
             assert self._pools is not None

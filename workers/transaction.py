@@ -3,36 +3,44 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import threading
 import time
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
-from rota.sched.client.plans import all_or_none
-from rota.sched.store.common.submit_needs import submit_jobs
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.store.user_writes import execute
 from rota.workers.forks import end_fork
-from rota.workers.judge_attempt import success, unsure
+from rota.workers.handover import NOTHING, hand_over
+from rota.workers.judge_attempt import ONE_BLOCK, success, unsure
 from rota.workers.results import committable
-from rota.workers.writes import NOTHING
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
     from contextlib import AbstractContextManager
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.model.attempts import Standing
+    from rota.sched.model.attempts import End, Standing
     from rota.sched.store.transaction import Transaction, Work
     from rota.sched.store.user_writes import Write
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
+    from rota.workers.handover import Pending
 
 T = TypeVar("T")
+log = logging.getLogger(__name__)
 
+_DOUBLED = (
+    "a ctx.write from before a block commits with that block's checkpoint, and the next attempt may record it again: move it into "
+    "the block if it belongs to that portion, or below the last portion if it belongs to the whole run"
+)
+_LOST = (
+    "a job of ctx.follow or ctx.add_members is stored only with the completion, so it is lost if the next attempt skips the portion "
+    "that has recorded it: use ctx.submit in the block, or record the job outside the portions"
+)
 _INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
 """The latest block that this thread or task has entered, or the one that has started it."""
 
@@ -116,6 +124,7 @@ class HandlerTransaction:
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs a request of the handler as a part of this transaction."""
+        self.check_inside()
         if self._async:
             raise UsageError(
                 "ctx.submit() cannot be part of `async with ctx.transaction()`, which is open: use `await ctx.asubmit(...)`"
@@ -123,13 +132,14 @@ class HandlerTransaction:
         self._refuse_if_forked()
         with self._lock:
             self._open_guard().before_submit()
-            value: T = self._drive(txn)
+            value: T = self.drive(txn)
             return value
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
         if not self._async:
             return self.run(txn)
+        self.check_inside()
         self._refuse_if_forked()
         async with self._turn:
             await self._in_sync(lambda _: self._open_guard().before_submit())
@@ -137,22 +147,24 @@ class HandlerTransaction:
 
     def replace_checkpoint(self, text: str) -> None:
         """Makes a block that has a checkpoint commit this one instead."""
+        self.check_inside()
         if self._checkpoint is not None:
             self._checkpoint = committable(text)
 
     def check_inside(self) -> None:
-        """Raises Refused unless the caller is inside the block. A rollback would drop the write of a bystander without a word."""
+        """Raises Refused unless the caller is inside the block. A rollback would undo the call of a bystander without a word."""
         self._open_guard()
         if _INSIDE.get() is not self:
             raise Refused(
-                f"run {self._attempt.run.key}: another thread or task has a ctx.transaction() open, whose rollback would drop this "
-                "write: wait for that block, or write in its own thread or task"
+                f"run {self._attempt.run.key}: another thread or task has a ctx.transaction() open, whose rollback would undo this "
+                "call: wait for that block, or make the call in its own thread or task. A thread that it starts with "
+                "asyncio.to_thread or contextvars.copy_context().run is inside it"
             )
 
     def _open_guard(self) -> Guarding:
         if self._guard is None:
             raise Refused(
-                f"run {self._attempt.run.key}: another thread or task is entering or leaving ctx.transaction(), so this write can be "
+                f"run {self._attempt.run.key}: another thread or task is entering or leaving ctx.transaction(), so this call can be "
                 "neither inside nor outside it: wait for that thread or task first"
             )
         return self._guard
@@ -164,7 +176,7 @@ class HandlerTransaction:
         attempt = self._attempt
         self._refuse_if_forked()
         if attempt.completed:
-            raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: use only one")
+            raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: {ONE_BLOCK}")
         if attempt.unsure:
             raise unsure(attempt)
         self._open_ones.append(self)
@@ -185,15 +197,11 @@ class HandlerTransaction:
         return (self._connection.sync_connection if self._async else self._connection).connection.driver_connection
 
     def _write_pending(self) -> Work[None]:
-        """Executes the writes of `ctx.write`, and stores the jobs of `ctx.follow`."""
-        store, attempt, pending = self._pools.store, self._attempt, self._attempt.pending
-        if pending is NOTHING:
-            return
-        attempt.joined, attempt.pending = True, NOTHING
-        for write in pending.writes:
-            yield self._execute(write)
-        if pending.jobs:
-            yield self._drive(all_or_none(submit_jobs(store, pending.jobs, own_transaction=False)))
+        """Executes the pending writes, at both edges of the block. They may wait for a lock, so the run is not locked yet."""
+        attempt, pending = self._attempt, self._attempt.pending
+        if pending is not NOTHING:
+            attempt.joined, attempt.pending = True, pending.only_jobs()
+            yield self.execute([(attempt.end("succeeded"), pending)])
 
     def _check_alone(self) -> None:
         if len(self._open_ones) > 1:
@@ -219,15 +227,24 @@ class HandlerTransaction:
             yield from self._end(guard, error)
 
     def _complete(self) -> Work[None]:
-        attempt, store, self._guard = self._attempt, self._pools.store, None
+        attempt, self._guard = self._attempt, None
         yield from self._write_pending()
         if self._checkpoint is None:
             attempt.kept = attempt.result is not None
-            end = store.settle([success(attempt)._replace(waits=True)])
+            end = success(attempt)._replace(waits=True)
         else:
+            self._warn_of_portion(self._before[2])
             attempt.checkpoint = self._checkpoint
-            end = store.commit_checkpoint(attempt.end("checkpoint", result=self._checkpoint, waits=True))
-        check(attempt, (yield self._drive(end)))
+            end = attempt.end("checkpoint", result=self._checkpoint, waits=True)
+        check(attempt, (yield from hand_over(self._pools.store, self, [(end, attempt.pending)])))
+
+    def _warn_of_portion(self, before: Pending) -> None:
+        """Rota cannot know which of its calls the next attempt repeats."""
+        attempt = self._attempt
+        for doubt, found in ((_DOUBLED, before.writes), (_LOST, attempt.pending.jobs[len(before.jobs) :])):
+            if found and doubt not in attempt.warned:
+                attempt.warned += (doubt,)
+                log.warning("run %s of handler %s: %s", attempt.run.key, attempt.handler.name, doubt)
 
     def _end(self, guard: Guarding, error: BaseException | None) -> Work[None]:
         attempt, self._guard = self._attempt, None
@@ -243,16 +260,32 @@ class HandlerTransaction:
         finally:
             self._open_ones.remove(self)
             self._pools.used = time.monotonic()
-            if not (committed or attempt.completed):
+            if attempt.completed:
+                attempt.pending = NOTHING
+            elif not committed:
                 attempt.result, attempt.checkpoint, attempt.pending = self._before
             attempt.joined = False
 
     def _was_rejected(self, error: BaseException) -> bool:
         """Whether the database has answered a commit with this error, so that it has certainly rolled back."""
-        broken = any(
-            kind.__name__ == "IntegrityError" for kind in type(error).__mro__
-        )  # of SQLAlchemy or of any driver
-        return broken or self._pools.store.is_contention(error)
+        try:
+            with self._outages(None):
+                raise error  # noqa: TRY301 - `_outages` examines it
+        except BaseException as examined:  # noqa: BLE001 - it is `error`, or the outage
+            return any(kind.__name__ == "DatabaseError" for kind in type(examined).__mro__)  # of any library
+
+    # The steps of `hand_over`.
+
+    def settle(self, ends: Sequence[End]) -> Any:
+        store = self._pools.store
+        return self.drive(store.settle(ends) if self._checkpoint is None else store.commit_checkpoint(ends[0]))
+
+    def execute(self, runs: Sequence[tuple[End, Pending]]) -> Any:
+        def execute_all(connection: Any) -> None:
+            for write in (write for _, pending in runs for write in pending.writes):
+                self._execute(connection, write)
+
+        return self._in_sync(execute_all)
 
     # The connection.
 
@@ -271,12 +304,12 @@ class HandlerTransaction:
             guard: Guard = yield self._in_sync(lambda connection: Guard(connection, self._pools.store))
         return guard
 
-    def _drive(self, txn: Transaction[Any]) -> Any:
+    def drive(self, txn: Transaction[Any]) -> Any:
         store = self._pools.store
         return (store.adrive if self._async else store.drive)(self._connection, txn)
 
-    def _execute(self, write: Write) -> Any:
-        return self._in_sync(partial(execute, write=write))
+    def _execute(self, connection: Any, write: Write) -> None:
+        execute(connection, write)
 
     def _outages(self, error: BaseException | None) -> AbstractContextManager[None]:
         """Raises Unreachable if an outage has caused the handler's `error`, or an error in the block."""

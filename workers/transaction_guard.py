@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.store.common.forbid_commit import CHANGED, forbidden
+from rota.sched.store.common.forbid_commit import drop_if_changed, forbidden
 from rota.workers.orm_sessions import Sessions
 
 if TYPE_CHECKING:
@@ -69,8 +69,7 @@ class Guard:
                 connection.invalidate()  # its state is unknown
             raise
         finally:
-            if not (connection.closed or connection.invalidated) and connection.info.get(CHANGED):
-                connection.invalidate()
+            drop_if_changed(connection)
             connection.close()
 
     def break_off(self, what: str) -> None:

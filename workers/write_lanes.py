@@ -22,7 +22,7 @@ from rota.sched.member.lifecycle import Backoff, until_first
 from rota.sched.store.user_writes import Patience
 from rota.workers.connection_pools import WRITE_CONNECTIONS
 from rota.workers.group_commit import LOCK_SECONDS, WAIT_SECONDS, Failure, commit, lock_seconds
-from rota.workers.writes import MOST_BYTES, MOST_WRITES
+from rota.workers.handover import MOST_BYTES, MOST_WRITES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

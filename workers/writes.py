@@ -1,4 +1,4 @@
-"""Records the writes of an attempt (`ctx.write`), and the jobs that follow it (`ctx.follow`). `group_commit.py` commits them.
+"""Records the writes of an attempt (`ctx.write`), and the jobs that follow it (`ctx.follow`). `handover.py` commits them.
 
 The handler goes on after a call, and may change its objects. So each write gets a copy of its values.
 """
@@ -8,7 +8,6 @@ from __future__ import annotations
 import copy
 from collections.abc import Mapping
 from contextvars import copy_context
-from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -17,66 +16,34 @@ from weakref import WeakKeyDictionary
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
-from rota.sched.handlers.context import CURRENT
 from rota.sched.model import sql_text
 from rota.sched.store.user_writes import Write
+from rota.workers.handover import Pending, check_limits
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     import sqlalchemy as sa
+    from rota.sched.model.family import Known
     from rota.sched.model.job import NewJob
 
-MOST_WRITES, MOST_BYTES = 1000, 1_000_000
-"""The limits of what one run has pending. A worker keeps the writes of hundreds of runs, and each may be executed several times."""
 _SMALL = frozenset((type(None), bool, int, float, Decimal, UUID, date, time, datetime, timedelta))
 _FIXED = _SMALL | {str, bytes}
+_BY_HAND = "put the values into .values(...) and .where(...), or use a session in ctx.transaction()"
 
 
-@dataclass(eq=False, slots=True)
-class Pending:
-    """What commits with the completion of a run. `size` is in bytes."""
-
-    writes: list[Write] = field(default_factory=list)
-    jobs: list[NewJob] = field(default_factory=list)
-    size: int = 0
-
-    def __len__(self) -> int:
-        return len(self.writes) + len(self.jobs)
-
-    def add(self, more: Pending) -> Pending:
-        """Adds all of `more`, or raises UsageError. Returns the sum."""
-        _check_limits(len(self) + len(more), self.size + more.size)
-        if self is NOTHING:
-            return more
-        self.writes += more.writes
-        self.jobs += more.jobs
-        self.size += more.size
-        return self
-
-
-NOTHING = Pending()
-"""All attempts without writes share this."""
-
-
-def _check_limits(number: int, size: int) -> None:
-    if number > MOST_WRITES or size > MOST_BYTES:
-        what = f"{number} writes, the limit is {MOST_WRITES}"
-        what = what if number > MOST_WRITES else f"{size} bytes of writes, the limit is {MOST_BYTES}"
-        raise UsageError(f"the run would have {what}: use ctx.transaction(), which has no limit")
-
-
-def of_jobs(jobs: list[NewJob]) -> Pending:
-    return Pending(jobs=jobs, size=sum(_size(each.args) for job in jobs for each in job.family))
+def of_jobs(jobs: list[NewJob], known: Known) -> Pending:
+    size = sum(_size(each.args) for job in jobs for each in job.family)
+    return Pending([], jobs, size, size, known)
 
 
 def of_text(text: str, parameters: object, dialect: str) -> Pending:
     """The writes of SQL text. Raises UsageError for a statement or values that `ctx.write` refuses."""
-    _check_limits(0, size := len(text))
+    check_limits(0, size := len(text))
     statement, writes = sql_text.read(text, dialect), []
     for given in (parameters,) if type(parameters) is dict else _each(parameters):
         if given.keys() != set(statement.names):
-            _check_names(statement.names, given, text)
+            _check_names(statement.names, given, statement.names, text)
         values = tuple([_copy(given[name], name) for name in statement.names])
         writes.append(Write(statement, values))
         size += sum(map(_size, values))
@@ -84,28 +51,38 @@ def of_text(text: str, parameters: object, dialect: str) -> Pending:
 
 
 def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pending:
-    """The writes of a statement of SQLAlchemy."""
-    found = Pending()
-    for given in _each(parameters):
-        known = _inspect(statement, tuple(given), dialect)
-        _check_names(known.required, given, known.text)
+    """The writes of a statement of SQLAlchemy. Each does what it does in a session."""
+    found, variables = Pending(), copy_context()
+    for row in _each(parameters):
+        known = _inspect(statement, tuple(row), dialect)
+        if known.by_key and not isinstance(parameters, Mapping):
+            raise UsageError(f"ctx.write cannot update by primary key, as a session does with a list: {_BY_HAND}")
+        given = {known.attributes.get(name, name): value for name, value in row.items()}
         changing = {name: value for name, value in known.values.items() if type(value) not in _FIXED}
-        values = {name: _copy(value, name) for name, value in {**changing, **given}.items()}
-        variables = copy_context() if known.calls_user else None
-        if variables is not None:
-            variables.run(CURRENT.set, None)  # the connection of a group belongs to no run
-        found.writes.append(Write(statement, values, variables))
+        values, own = {name: _copy(value, name) for name, value in {**changing, **given}.items()}, statement
+        if (
+            changing and known.attributes
+        ):  # for a bulk insert, parameters are attributes, and replace nothing in the statement
+            own = _with_values(statement, {name: values.pop(name) for name in changing if name not in given})
+        found.writes.append(Write(own, values, variables, known.repeatable, bool(known.attributes)))
         found.size += sum(map(_size, {**known.values, **values}.values())) + (0 if found.size else len(known.text))
     return found
 
 
 class _Inspected(NamedTuple):
-    """required: the names without a value. values: those in the statement. calls_user: it has defaults or types in Python."""
+    """A statement with the names of its parameters.
+
+    values: those in the statement.
+    repeatable: as in `Write`.
+    attributes: the attribute that each parameter sets, if this is a bulk insert of the ORM.
+    by_key: it updates a class of the ORM, and a parameter is a primary key.
+    """
 
     text: str
-    required: list[str]
     values: dict[str, Any]
-    calls_user: bool
+    repeatable: bool
+    attributes: dict[str, str]
+    by_key: bool
 
 
 _INSPECTED: WeakKeyDictionary[Any, dict[object, _Inspected]] = WeakKeyDictionary()
@@ -120,39 +97,56 @@ def _inspect(statement: Any, keys: tuple[str, ...], dialect: sa.Dialect) -> _Ins
             "SQLAlchemy, or use ctx.transaction()"
         )
     known = _INSPECTED.setdefault(statement, {})
-    if (keys, dialect.name) not in known:
-        compiled: Any = statement.compile(dialect=dialect, column_keys=list(keys))
-        sql_text.read(str(compiled), dialect.name)
-        binds = {name: bind for bind, name in compiled.bind_names.items()}
-        if not isinstance(statement, sa.TextClause):
-            _check_keys(statement, keys, {*binds, *(bind.key for bind in binds.values())})
-        defaults = [column.default for column in compiled.insert_prefetch]
-        defaults += [column.onupdate for column in compiled.update_prefetch]
-        calls_user = any(each.is_callable for each in defaults) or any(
-            bind.callable or not type(bind.type).__module__.startswith("sqlalchemy.") for bind in binds.values()
-        )
-        required = [name for name, bind in binds.items() if bind.required]
-        values = {name: bind.value for name, bind in binds.items() if bind.value is not None}
-        known[keys, dialect.name] = _Inspected(str(compiled), required, values, calls_user)
+    if (keys, dialect.name) in known:
+        return known[keys, dialect.name]
+    entity = keys and not isinstance(statement, sa.TextClause) and statement.entity_description.get("entity")
+    mapper: Any = sa.inspect(entity).mapper if entity else None
+    attributes = _attributes(mapper, keys) if entity and isinstance(statement, sa.Insert) else {}
+    columns = [mapper.columns[attributes[key]].key if key in attributes else key for key in keys]
+    compiled: Any = statement.compile(dialect=dialect, column_keys=columns)
+    sql_text.read(text := str(compiled), dialect.name)
+    binds = {name: bind for bind, name in compiled.bind_names.items()}
+    used = {*binds, *(bind.key for bind in binds.values())}
+    used |= {column for key, column in zip(keys, columns, strict=True) if key in attributes}
+    _check_names([name for name, bind in binds.items() if bind.required], columns, used, text)
+    updates = bool(entity) and isinstance(statement, sa.Update)
+    if updates and statement.whereclause is None:  # type: ignore[union-attr]
+        raise UsageError(f"ctx.write would update all rows of {mapper.class_.__name__}, not one by its key: {_BY_HAND}")
+    by_key = updates and any(column.key in keys for column in mapper.primary_key)
+    values = {name: bind.value for name, bind in binds.items() if bind.value is not None and not bind.required}
+    known[keys, dialect.name] = _Inspected(text, values, _is_repeatable(compiled), attributes, by_key)
     return known[keys, dialect.name]
 
 
-def _check_keys(statement: Any, keys: tuple[str, ...], used: set[str]) -> None:
-    """Refuses parameters that SQLAlchemy's connection would drop, or would take in another way than an ORM session."""
-    import sqlalchemy as sa  # noqa: PLC0415 - as above
+def _with_values(insert: Any, values: dict[str, Any]) -> Any:
+    if not values.keys() <= set(insert.table.columns.keys()):
+        raise UsageError(f"ctx.write cannot copy the values inside the expressions of this insert(): {_BY_HAND}")
+    return insert.values({insert.table.columns[name]: value for name, value in values.items()})
 
-    remedy = "put the values into .values(...) and .where(...), or use a session in ctx.transaction()"
-    if unused := [key for key in keys if key not in used]:
-        raise UsageError(
-            f"ctx.write has no column or parameter {unused[0]!r} in its statement: name a column, or {remedy}"
-        )
-    if not keys or (entity := statement.entity_description.get("entity")) is None:
-        return
-    mapper = sa.inspect(entity).mapper
-    if isinstance(statement, sa.Update) and statement.whereclause is None:
-        raise UsageError(f"ctx.write would update all rows of {mapper.class_.__name__}, not one by its key: {remedy}")
-    if isinstance(statement, sa.Insert) and not (mapper.polymorphic_on is None and mapper.version_id_col is None):
-        raise UsageError(f"ctx.write would not set the type or the version of a {mapper.class_.__name__}: {remedy}")
+
+def _attributes(mapper: Any, keys: Iterable[str]) -> dict[str, str]:
+    """The attribute of a class for each key that names one, or its column. A session would ignore the name of the column."""
+    columns = dict(mapper.columns.items())
+    names = {column.key: name for name, column in columns.items()} | {name: name for name in columns}
+    return {key: names[key] for key in keys if key in names}
+
+
+def _is_repeatable(compiled: Any) -> bool:
+    """Whether the statement has one text for all values, returns no rows, and makes SQLAlchemy call no function of the user."""
+    defaults = [column.default for column in compiled.insert_prefetch]
+    defaults += [column.onupdate for column in compiled.update_prefetch]
+    return not (
+        compiled.post_compile_params
+        or compiled.literal_execute_params
+        or getattr(compiled.statement, "exported_columns", None)
+        or any(each is not None and each.is_callable for each in defaults)
+        or any(bind.callable or _is_users(bind.type.dialect_impl(compiled.dialect)) for bind in compiled.bind_names)
+    )
+
+
+def _is_users(kind: Any) -> bool:
+    inner = getattr(kind, "item_type", None)
+    return not type(kind).__module__.startswith("sqlalchemy.") or (inner is not None and _is_users(inner))
 
 
 def _each(parameters: object) -> Iterable[Mapping[str, Any]]:
@@ -162,19 +156,20 @@ def _each(parameters: object) -> Iterable[Mapping[str, Any]]:
         raise UsageError(
             f"the parameters of ctx.write are a {type(parameters).__name__}: give a dict by :name, or a list of such dicts"
         )
-    _check_limits(len(parameters), 0)
+    check_limits(len(parameters), 0)
     return parameters
 
 
-def _check_names(needed: Iterable[str], given: Mapping[str, Any], text: str) -> None:
-    unused = set(given)
+def _check_names(needed: Iterable[str], given: Collection[str], used: Collection[str], text: str) -> None:
     for name in needed:
         if name not in given:
             raise UsageError(f"ctx.write has no value for :{name} in {quoted(text)}: add it to the parameters")
-        unused.discard(name)
-    for name in unused:
-        if f"':{name}'" in text:
-            raise UsageError(f"ctx.write would store the text ':{name}' in {quoted(text)}: leave out the quotes")
+    for name in given:
+        if name not in used:
+            remedy = (
+                "leave out the quotes, or join the texts in SQL" if f":{name}" in text else "use it, or leave it out"
+            )
+            raise UsageError(f"ctx.write has no column or parameter {name!r} in {quoted(text)}: {remedy}")
 
 
 def _copy(value: Any, name: str) -> Any:

@@ -9,6 +9,7 @@ from rota.sched.client.reasons import Reason, job_name, run_id, run_text, span_t
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.backfill import is_backfilled, pause_at, times_since
 from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.results import is_spoiled
 from rota.sched.model.run import seconds_between, shifted
 from rota.sched.timing.plan import series_end
 
@@ -28,6 +29,9 @@ _CATCHING_UP = 60.0
 
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
+    if is_spoiled(run.get("errors")):
+        text += " Its transaction has committed, so submit a job for the rest of its work."
+        return Reason("dead", text, f"rota discard {run_id(run)}")
     return Reason("dead", text, f"rota redrive {run_id(run)}")
 
 

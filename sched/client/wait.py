@@ -18,7 +18,7 @@ from rota.sched.client.plans import explaining
 from rota.sched.client.show import showing
 from rota.sched.client.targets import naming
 from rota.sched.model.job import JobRef
-from rota.sched.model.results import NEVER_CAME, result_of
+from rota.sched.model.results import NEVER_CAME, is_spoiled, result_of
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
 
@@ -103,7 +103,8 @@ def _typed(row: Row, submitted: ResultType | None, handler: Handler[..., Any] | 
 def _result(row: Row) -> Any:
     reason = row["reason"] or (NEVER_CAME if row.get("late_result") else None)
     run = RunKey(row["job_id"], row["scheduled_for"])
-    return result_of(str(run), row.get("outcome", "dead"), reason, row.get("result"))
+    spoiled = is_spoiled(row.get("errors"))
+    return result_of(str(run), row.get("outcome", "dead"), reason, row.get("result"), spoiled=spoiled)
 
 
 def _late(store: Store, name: str, timeout: Duration | None, *, succeeded: bool) -> Plan[TimedOut]:

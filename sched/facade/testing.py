@@ -260,9 +260,10 @@ class Sandbox:
             end = self._lose_worker(judge(attempt, value, error, 0.5))
         else:
             end, error = self._worker.end(attempt, value, error), attempt.error
-        if end.kind == "dead":
+        if end.dies:
             failure_log.log_death(attempt, end, error)
-        self.runs.append(self._ran(attempt.run, at, "succeeded" if end.kind == "completed" else end.kind, end, error))
+        outcome = "dead" if end.dies else "succeeded" if end.kind == "completed" else end.kind
+        self.runs.append(self._ran(attempt.run, at, outcome, end, error))
         if fault == "delivered twice":
             self._worker.begin(message)
 
@@ -292,7 +293,7 @@ class Sandbox:
         self._worker.leave()
         self._duties.sweep()
         self._worker = SimulatedWorker(self.client, self.app, limits=self._limits, pools=self._pools)
-        return end if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
+        return end._replace(spoiled=False) if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 
     def _ran(self, begun: Begun, at: datetime, outcome: str, end: End, error: BaseException | None) -> Ran:
         tick, result = datetime.fromisoformat(begun.key.scheduled_for), end.result and loads(end.result)

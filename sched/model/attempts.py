@@ -90,10 +90,13 @@ class Begins(NamedTuple):
 NO_RESULT = "null"
 """The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
 
+SPOILED = "after_commit"
+"""The key in an error that came after the run's completion had committed."""
+
 COMMITTED = "committed checkpoints"
 """The scope under which stores keep a copy of each run's latest committed checkpoint, among the keys. No sender has it.
 
-A dead run has no checkpoint. A worker finds the copy when it begins a redriven run, even if an older version redrove it.
+A dead or ended run has no checkpoint. A worker finds the copy when it begins a redriven or backfilled run.
 """
 
 EndKind = Literal[
@@ -111,7 +114,7 @@ class End(NamedTuple):
     checkpoint: the attempt continues. `result` is for later attempts.
     progress: the attempt continues. `result` is for people.
     completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
-        It replaces NO_RESULT. If its own `result` is NO_RESULT, the handler has returned None.
+        It replaces NO_RESULT. If its own `result` is NO_RESULT, the handler has returned None. With `spoiled`, the run is dead.
     pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
 
     With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
@@ -121,6 +124,8 @@ class End(NamedTuple):
     waits: the store waits if another transaction has locked the run. Otherwise it may skip the end, so that it holds up no others.
     hold_key: `hold` applies only to this key of the limit.
     hold_again: the run has failed several times before, so `hold` may be its own fault.
+    spoiled: the handler has failed after the completion. Its error has the key SPOILED, so nothing repeats the run.
+    policy: the job's own policy, which a spoiled run needs, and history does not keep.
     """
 
     key: RunKey
@@ -135,6 +140,13 @@ class End(NamedTuple):
     waits: bool = False
     hold_key: str | None = None
     hold_again: bool = False
+    spoiled: bool = False
+    policy: str | None = None
+
+    @property
+    def dies(self) -> bool:
+        """Whether the run is dead after this end."""
+        return self.kind == "dead" or self.spoiled
 
 
 class Death(NamedTuple):

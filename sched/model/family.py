@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from dataclasses import dataclass, field, replace
+from operator import is_
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_flags
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
 
 _NOW = Once()
 
+Known = dict[Submission, tuple[tuple[object, ...], "NewJob"]]
+"""The job of each submission, with the parts that the submission had then."""
+
 
 @dataclass
 class Family:
@@ -30,11 +34,13 @@ class Family:
 
     new_job: builds a job without members.
     request_of: returns the hash of a job's request, without its members.
+    known: the submissions of earlier calls that belong to the same graph. This adds to it. One that has changed since is a new job.
     """
 
     new_job: Callable[..., NewJob]
     request_of: Callable[[NewJob], str]
-    made: dict[Submission, NewJob | None] = field(default_factory=dict)
+    known: Known = field(default_factory=dict)
+    made: dict[Submission, None] = field(default_factory=dict)
     hashes: dict[str, str] = field(default_factory=dict)
     size: int = 0
 
@@ -73,16 +79,23 @@ class Family:
             check_target(text := item if isinstance(item, str) else item.id)
             return text
         if isinstance(item, Submission):
-            if item not in self.made:
-                self.made[item] = None
-                self.made[item] = self.waiter(item.call, item.when, item.options, depth + 1)
-            if (job := self.made[item]) is None:
-                raise UsageError(f"the submission of {item.call.handler} needs itself, so it could never start")
+            job = self.job_of(item, depth + 1)
         else:
             call, when = item if isinstance(item, tuple) and len(item) == 2 else (item, _NOW)
             job = self.new_job(call, when)
         check_once(job)
         return job
+
+    def job_of(self, item: Submission, depth: int = 0) -> NewJob:
+        """The one job of a submission."""
+        parts = (item.call, item.when, item.options)
+        if item in self.known and all(map(is_, parts, self.known[item][0])):
+            return self.known[item][1]
+        if item in self.made:
+            raise UsageError(f"the submission of {item.call.handler} needs itself, so it could never start")
+        self.made[item] = None
+        self.known[item] = parts, self.waiter(*parts, depth)
+        return self.known[item][1]
 
     def _hash(self, member: NewJob | str) -> str:
         """Stands for a member in the request of its waiter."""

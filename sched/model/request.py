@@ -21,7 +21,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
-from rota.sched.model.family import Family
+from rota.sched.model.family import Family, Known
 from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
 from rota.sched.model.parent import PARENT, carried
@@ -173,8 +173,16 @@ def _plain_job(call: Any, when: When, own: Policy, submitter: str | None = None)
     )
 
 
-def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
-    """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position."""
+def graph(known: Known) -> Family:
+    """Builds the jobs of one call of a run, which share the submissions of its other calls."""
+    return Family(new_job, _member_request, known)
+
+
+def new_jobs(items: Iterable[Submittable], shared: Family | None = None) -> list[NewJob]:
+    """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position.
+
+    shared: the graph to which all items belong. Otherwise each is on its own.
+    """
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict):
         raise UsageError(f"items is {quoted(items)}: give a list of handler.call(...)")
     jobs: list[NewJob] = []
@@ -192,7 +200,9 @@ def new_jobs(items: Iterable[Submittable]) -> list[NewJob]:
         plain = isinstance(call, Call) and not options and not _carries(call)
         same = (call.handler, call.queue, id(when), current()) if plain else None
         try:
-            if same is not None and same == last:
+            if shared is not None and isinstance(item, Submission):
+                jobs.append(shared.job_of(item))
+            elif same is not None and same == last:
                 jobs.append(_plain_job(call, when, jobs[-1].policy))
             elif options.get("needs") is None:
                 jobs.append(new_job(call, when, **options))

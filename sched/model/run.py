@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, assert_never
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import RunKey
-from rota.sched.model.attempts import NO_RESULT, Begun, Death, Dispatch, End, Standing
+from rota.sched.model.attempts import NO_RESULT, SPOILED, Begun, Death, Dispatch, End, Standing
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.gates import only_alone
@@ -239,10 +239,16 @@ class Run(NamedTuple):
         """Adds what came after the transaction in which the handler completed the run. Repeating it adds no second error."""
         if self.state != "succeeded" or self.fence != end.fence:
             return self
-        known = '"after_commit": true' in (self.errors or "")
-        errors = self.errors if known else with_error(self.errors, end.error, now)
+        errors = self.errors if self.spoiled else with_error(self.errors, end.error, now)
+        if end.spoiled:
+            return self._replace(errors=errors, result=None).ended("dead", end.reason, now)
         result = next((each for each in (self.result, end.result) if each not in {None, NO_RESULT}), None)
         return self._replace(reason=self.reason or end.reason, result=result, errors=errors)
+
+    @property
+    def spoiled(self) -> bool:
+        """Whether an error came after the completion. The run has taken effect, whatever its state says."""
+        return f'"{SPOILED}": true' in (self.errors or "")
 
     def ended(self, outcome: Outcome, reason: str | None, now: str) -> Run:
         """The run ends, or is dead."""

@@ -32,6 +32,7 @@ from rota.sched.store.views import Filter, JobView
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rota.sched.base.ids import RunKey
     from rota.sched.model.edits import Change
     from rota.sched.model.limits import LimitChange
     from rota.sched.model.names import HandlerRow
@@ -81,6 +82,11 @@ class BaseStore(
         if isinstance(change, PauseLimit) and change.seconds == 0:
             yield from resume_keys(self, change.name)
         return rows
+
+    def holds(self: Statements, key: RunKey, fence: int) -> Steps[bool]:
+        """Whether the attempt with this fence still has its run."""
+        rows = yield from self.rows("run", Filter(job=key.job_id, tick=key.scheduled_for))
+        return any(row["state"] == "running" and row["fence"] == fence for row in rows)
 
     def withdraw_groups(self: Statements, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG002 - for overrides
         """Makes published runs pass their limits again, because one key is paused. By default, all runs of the limit."""

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rota.sched.model.limits import LimitChange
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.store.status import StatusView
-    from rota.sched.store.transaction import Transaction
+    from rota.sched.store.transaction import Steps, Transaction
     from rota.sched.store.values import Claimed, Fired, NewMember, Swept
     from rota.sched.store.views import Check, Filter, JobView, Page, Row, RowKind
 
@@ -146,6 +146,9 @@ class Scheduling(Protocol):
 
 class Working(Protocol):
     """From begin to end. Every write is fenced."""
+
+    def holds(self, key: RunKey, fence: int) -> Steps[bool]:
+        """Whether the attempt with this fence still has its run."""
 
     def begin(
         self,

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.sched.model.sql_text import SqlText
-
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from contextvars import Context
@@ -18,12 +16,16 @@ class Write(NamedTuple):
 
     statement: an `SqlText`, or a statement of SQLAlchemy.
     values: a tuple in the order of the text's names, or a dict for SQLAlchemy.
-    variables: those of the run, if SQLAlchemy calls functions of the user while it executes the statement.
+    variables: those of the run, in which SQLAlchemy calls the functions of the user, such as defaults of columns.
+    repeatable: one `executemany` for several such writes does the same as a call for each.
+    bulk: it inserts into a class of the ORM, and the values are named after attributes. Only a session knows what that means.
     """
 
     statement: Any
     values: Any
     variables: Context | None = None
+    repeatable: bool = False
+    bulk: bool = False
 
 
 class WriteFailed(Exception):  # noqa: N818 - describes the event
@@ -46,15 +48,25 @@ class Patience(NamedTuple):
     turn: float | None = None
 
 
-def execute(connection: sa.Connection, write: Write) -> None:
-    """Executes one write, and raises SQLAlchemy's errors."""
-    statement, values, variables = write
-    if isinstance(statement, SqlText):
+def execute(connection: sa.Connection, write: Write, *more: Write) -> None:
+    """Executes one write, or several `repeatable` ones of the same statement. Raises SQLAlchemy's errors."""
+    statement, values = write.statement, [each.values for each in (write, *more)] if more else write.values
+    if write.variables is None:
         connection.exec_driver_sql(statement.for_driver(connection.dialect.paramstyle), values).close()
-    elif variables is None:
-        connection.execute(statement, values).close()
     else:
-        variables.copy().run(connection.execute, statement, values).close()
+        write.variables.copy().run(_in_session if write.bulk else _plainly, connection, statement, values)
+
+
+def _plainly(connection: sa.Connection, statement: Any, values: Any) -> None:
+    connection.execute(statement, values).close()
+
+
+def _in_session(connection: sa.Connection, statement: Any, values: Any) -> None:
+    from sqlalchemy.orm import Session  # noqa: PLC0415 - the statement has imported it
+
+    with Session(connection, join_transaction_mode="rollback_only") as session:
+        session.execute(statement, values).close()
+        session.commit()
 
 
 def execute_each(connection: sa.Connection, writes: Sequence[Write], first: int = 0) -> None:

@@ -193,7 +193,7 @@ class _Postgres(Connection):
                 self._losing = self._relay.loses([statement])
         elif kind == b"Q":
             text = body.rstrip(b"\0").decode().lower()
-            if text == "commit":
+            if text.partition(";")[0] == "commit":
                 self._losing = self._relay.loses(self._statements)
             if text.startswith(("begin", "commit", "rollback")):
                 self._statements.clear()

@@ -7,7 +7,7 @@ import os
 import signal
 import sqlite3
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import psycopg
@@ -191,7 +191,10 @@ def test_each_step_commits_with_its_checkpoint(till):
 
 
 def test_a_callback_that_fails_does_not_repeat_the_run(till):
-    run(till, "callback_fails")
+    with suppress(RunFailed):  # without a result to wait for, `wait` may see the completion first
+        run(till, "callback_fails")
+    (dead,) = until(lambda: list(till.client.dead()), "the death")
+    assert "after its transaction had completed it, with ZeroDivisionError" in dead["reason"]
     assert till.entries() == ["once"]
 
 

@@ -482,18 +482,19 @@ def test_a_worker_runs_isolated_handlers_next_to_others(members, tmp_path):
     effect = members.submit("effect", key="k", dies="after the commit")
     again = members.submit("effect", key="a", dies="before the commit")
     late = members.submit("late", way="C", pid_file=str(tmp_path / "pids"))
-    for job in (*jobs, printing, effect, again):
+    for job in (*jobs, printing, again):
         members.until("the end", lambda job=job: members.ended(job))
         assert members.ended(job)[0] == "succeeded"
     assert "printed in the process\n" in members.log_of(members.worker)
-    assert members.ended(effect)[1:3] == (1, "kept")
+    death = "select reason from rota.dead where job_id = %s and attempt = 1"
+    assert "had completed it, with ProcessDied" in members.until("its death", lambda: members.value(death, effect))
     assert members.ended(again)[1] == 2
     assert members.value("select count(*) from isolated_effect") == 2
     members.until(
         "the hanging run to die", lambda: members.value("select count(*) from rota.dead where job_id = %s", late)
     )
     reason = "its only attempt failed with TimeoutError: attempt 1 did not end within its timeout of 5 s: its process was killed"
-    assert members.value("select reason from rota.dead") == reason
+    assert members.value(death, late) == reason
     assert end_soon(*members.pids(tmp_path / "pids"))
 
 

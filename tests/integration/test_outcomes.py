@@ -194,9 +194,12 @@ def test_every_end_of_a_run_leaves_its_row_and_no_message(outcomes, management, 
     waiting = ("waits", "waits_in_a_thread", "waits_in_a_process", "cancelled, then its worker drains")
     outcomes.until("the runs to begin", lambda: {outcomes.state(n) for n in waiting} == {"running"})
     outcomes.until("one to wait", lambda: outcomes.state("cancelled while it waits") == "waiting")
-    progress = "select progress->>'note' from rota.run where job_id = %s"
+
+    def note(name):
+        return (outcomes.client.get(outcomes.ids[name]).runs[0]["progress"] or {}).get("note")
+
     for name in ("waits", "waits_in_a_process"):
-        outcomes.until("progress", lambda name=name: outcomes.value(progress, outcomes.ids[name]) == "half-way")
+        outcomes.until("progress", lambda name=name: note(name) == "half-way")
     for name in (*waiting, "cancelled before it is due", "cancelled while it waits"):
         outcomes.cancel(name)
     outcomes.cancel("cancelled while it is held")
@@ -227,11 +230,14 @@ def test_every_end_of_a_run_leaves_its_row_and_no_message(outcomes, management, 
 def test_results_and_errors_after_the_commit_of_a_run_are_stored_with_it(outcomes):
     for then in ("return", "raise"):
         ref = outcomes.client.submit(Call("commits_and_goes_on", {"then": then}, "outcomes"))
-        late = "select result = '\"late result\"' or jsonb_array_length(errors) = 2 from rota.history where job_id = %s"
+        returned = "select result = '\"late result\"' from rota.history where job_id = %s"
+        late = (
+            returned if then == "return" else "select jsonb_array_length(errors) = 2 from rota.dead where job_id = %s"
+        )
         outcomes.until("the late result or error", lambda late=late, ref=ref: outcomes.value(late, ref.id))
         title, *lines = outcomes.rota("show", ref.id).splitlines()[1:]
         attempts = [line for line in lines if line.startswith("  attempt")]
-        assert "succeeded, attempt 2" in title
+        assert f"{'succeeded' if then == 'return' else 'dead'}, attempt 2" in title
         expected = [
             "  attempt 1: RuntimeError: before",
             "  attempt 2, after its commit: RuntimeError: too late to fail",

@@ -6,7 +6,9 @@ import asyncio
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
+from contextvars import copy_context
+from itertools import product
 
 import psycopg
 import pytest
@@ -593,10 +595,15 @@ def test_an_async_submit_is_part_of_a_sync_transaction(handler):
 
 
 @on_every_store
-def test_the_threads_of_a_handler_submit_in_its_transaction(handler):
+def test_only_threads_with_the_variables_of_a_block_submit_in_it(handler):
+    def submit(n, variables):
+        return variables.run(handler.ctx.submit, send.call(n), key=f"{n}")
+
     def write(_):
         with ThreadPoolExecutor(4) as threads:
-            list(threads.map(lambda n: handler.ctx.submit(send.call(n), key=f"{n}"), range(20)))
+            list(threads.map(submit, range(20), [copy_context() for _ in range(20)]))
+            with pytest.raises(Refused, match="copy_context"):
+                threads.submit(handler.ctx.submit, send.call(20)).result()
 
     with pytest.raises(ZeroDivisionError):
         handler.run(lambda connection: (write(connection), 1 / 0))
@@ -695,6 +702,61 @@ def test_the_settings_of_a_handler_do_not_reach_the_next_run(handler, awaited):
         handler.ctx, handler.attempt = handler.begin()
         handler.run(lambda c: (seen.append(c.scalar(sa.text(read))), c.execute(sa.text(change))), awaited=awaited)
     assert len(set(seen)) == 1
+
+
+SETTING = "coalesce(nullif(current_setting('app.company', true), ''), 'none')"
+TRACES = {
+    "upper case": ("SELECT SET_CONFIG('app.company', 'north', false)", SETTING),
+    "function": ("select choose()", SETTING),
+    "do": ("do $$ begin set role pg_monitor; end $$", "current_user"),
+    "table": ("create temporary table mine (n int)", "to_regclass('mine') is null"),
+    "lock": ("select pg_advisory_lock(7)", "count(*) from pg_locks where pid = pg_backend_pid() and objid = 7"),
+    "cursor": ("declare mine cursor with hold for select 1", "count(*) from pg_cursors where name = 'mine'"),
+    "listen": ("listen mine", "count(*) from pg_listening_channels()"),
+    "prepare": ("prepare mine as select 1", "count(*) from pg_prepared_statements where from_sql"),
+}
+CHOOSE = "create function choose() returns text return set_config('app.company', 'north', false)"
+
+
+@on(POSTGRES)
+@both_ways
+def test_no_trace_of_a_block_reaches_the_next_run_whatever_its_spelling(handler, awaited):
+    handler.place.sql(CHOOSE)
+    for (change, read), fails in product(TRACES.values(), (False, True)):
+        seen = []
+
+        def body(c, change=change, read=read, fails=fails, seen=seen):
+            seen.append(c.scalar(sa.text(f"select {read}")))
+            c.execute(sa.text(change))
+            c.execute(sa.text("set local role none; select 1 / 0" if fails else "set local role none"))
+
+        for _ in range(2):
+            handler.ctx, handler.attempt = handler.begin()
+            with pytest.raises(sa.exc.DataError) if fails else nullcontext():
+                handler.run(body, awaited=awaited)
+        assert seen[0] == seen[1], change
+
+
+@on(POSTGRES)
+def test_a_pooler_gets_its_session_back_without_a_trace_and_keeps_the_settings_of_its_client(handler, make_pgbouncer):
+    place, seen = handler.place, []
+    place.sql(CHOOSE)
+    handler.pools = Pools(type(place.store)(make_pgbouncer(store=place.url).url), 1)
+    for _ in range(3):
+        handler.ctx, handler.attempt = handler.begin()
+        read = sa.text(f"select {SETTING}, current_setting('application_name'), choose()")
+        handler.run(lambda c, read=read: seen.append(c.execute(read).one()))
+    handler.pools.store.close()
+    assert seen == [("none", "rota handlers", "north")] * 3
+
+
+@on("sqlite")
+@pytest.mark.parametrize("what", ["table temp.mine (n)", "temp view mine as select 1"])
+def test_no_temporary_object_of_sqlite_reaches_the_next_run(handler, what):
+    for _ in range(2):
+        handler.ctx, handler.attempt = handler.begin()
+        handler.run(lambda c: c.execute(sa.text(f"create {what}")))
+        assert handler.outcome == ("succeeded", [])
 
 
 @on(POSTGRES)

@@ -15,7 +15,7 @@ from rota.sched.base.errors import Conflict, Refused, Superseded, Unreachable, U
 from rota.sched.model.attempts import End
 from rota.sched.store.user_writes import Patience
 from rota.testing import Sandbox
-from rota.workers import group_commit, write_lanes, writes
+from rota.workers import group_commit, handover, write_lanes
 from rota.workers.attempt import Attempt, DeliveredRun
 from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
@@ -40,13 +40,6 @@ class Payment(Base):
     __tablename__ = "charge"
     id: Mapped[int] = mapped_column(primary_key=True)
     amount: Mapped[int | None] = mapped_column("cents")
-
-
-class Versioned(Base):
-    __tablename__ = "versioned"
-    id: Mapped[int] = mapped_column(primary_key=True)
-    version: Mapped[int] = mapped_column()
-    __mapper_args__ = {"version_id_col": version}  # noqa: RUF012 - as SQLAlchemy wants it
 
 
 @app.handler
@@ -353,13 +346,16 @@ async def test_a_default_in_python_sees_the_context_variables_of_its_run(worker,
         ((sa.text("commit"),), "no INSERT"),
         ((CHARGE.select(),), "cannot take a Select"),
         ((CHARGE.insert(), {"id": 1, "cent": 2}), "no column or parameter 'cent'"),
-        ((sa.insert(Payment), {"id": 1, "amount": 2}), "no column or parameter 'amount'"),
+        ((sa.insert(Payment), {"id": 1, "amuont": 2}), "no column or parameter 'amuont'"),
+        ((INSERT, {"id": 1, "cents": 2}), "no column or parameter 'cents'"),
+        ((sa.text(INSERT), {"id": 1, "cents": 2}), "no column or parameter 'cents'"),
+        (("insert into slip values ('Wage for :month')", {"month": "May"}), "leave out the quotes"),
+        ((sa.update(Payment).where(Payment.amount > 0), [{"id": 1, "cents": 2}]), "by primary key"),
         ((sa.update(Payment), [{"id": 1, "cents": 2}]), "all rows of Payment"),
-        ((sa.insert(Versioned), {"id": 1}), "the version of a Versioned"),
         ((None,), "cannot take a NoneType"),
-        ((INSERT, [{"id": 1}] * (writes.MOST_WRITES + 1)), r"1001 writes.*ctx\.transaction\(\)"),
-        ((INSERT, {"id": "é" * (writes.MOST_BYTES // 2)}), r"bytes of writes.*ctx\.transaction\(\)"),
-        ((CHARGE.insert().values(id=["x" * writes.MOST_BYTES]),), "bytes of writes"),
+        ((INSERT, [{"id": 1}] * (handover.MOST_WRITES + 1)), r"1001 writes.*ctx\.transaction\(\)"),
+        ((INSERT, {"id": "é" * (handover.MOST_BYTES // 2)}), r"bytes of writes.*ctx\.transaction\(\)"),
+        ((CHARGE.insert().values(id=["x" * handover.MOST_BYTES]),), "bytes of writes"),
     ],
 )
 async def test_a_write_that_is_refused_leaves_nothing_pending(worker, arguments, message):

@@ -15,7 +15,6 @@ from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
 from rota.sched.model.request import JSON_LIMIT
 from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.failure_log import log_attempt
 from rota.workers.judge_attempt import describe, judge
 
 TICK = "2026-01-01T00:00:00.000000Z"
@@ -116,19 +115,29 @@ def test_the_last_attempt_can_still_snooze():
 
 
 @pytest.mark.parametrize("error", [ValueError("late"), NoRetry("late"), Superseded("late")])
-def test_an_error_after_the_commit_is_recorded_and_does_not_undo_the_success(error):
+def test_an_error_after_the_commit_kills_the_run_and_names_the_remedy(error):
     verdict = judge(an_attempt(completed=True), None, error, 0)
-    assert (verdict.kind, verdict.result) == ("completed", None)
+    assert (verdict.kind, verdict.result, verdict.dies, "checkpoint=" in verdict.reason) == (
+        "completed",
+        None,
+        True,
+        True,
+    )
     entry = json.loads(verdict.error)
     assert (entry["message"], entry["after_commit"]) == ("late", True)
 
 
-def test_an_error_after_the_commit_is_a_warning_because_nothing_else_shows_it(caplog):
-    for attempt in (an_attempt(), an_attempt(completed=True)):
-        log_attempt(attempt, judge(attempt, None, ValueError("late"), 0))
-    assert [(record.levelname, "completed" in record.message) for record in caplog.records if record.levelno > 20] == [
-        ("WARNING", True)
-    ]
+@pytest.mark.parametrize("error", [Cancel("late"), asyncio.CancelledError()])
+def test_a_cancel_after_the_commit_is_no_failure(error):
+    assert not judge(an_attempt(completed=True), None, error, 0).dies
+
+
+def test_the_error_behind_retry_after_is_in_the_reason_and_in_the_entry():
+    error = RetryAfter(5)
+    error.__cause__ = ConnectionError("the bank says 429")
+    verdict = judge(an_attempt(3), None, raised(error), 0)
+    for text in (verdict.reason, json.loads(verdict.error)["message"]):
+        assert "ConnectionError: the bank says 429" in text
 
 
 def test_a_value_returned_after_the_commit_is_the_result_unless_the_transaction_set_one():

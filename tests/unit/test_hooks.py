@@ -95,7 +95,7 @@ def test_an_exception_of_a_hook_counts_as_the_handlers(app, when):
     assert ("handler" in app.log) == (when == "after")
 
 
-def test_a_hook_that_fails_after_the_commit_of_the_handler_undoes_nothing():
+def test_a_hook_that_fails_after_the_commit_of_the_handler_is_reported_without_a_retry():
     app = an_app(is_async=False)
 
     def commits(ctx):
@@ -110,7 +110,7 @@ def test_a_hook_that_fails_after_the_commit_of_the_handler_undoes_nothing():
         raise ValueError("too late")
 
     ran = run(app)
-    assert (ran.outcome, repr(ran.error)) == ("succeeded", "ValueError('too late')")
+    assert (ran.outcome, repr(ran.error)) == ("dead", "ValueError('too late')")
 
 
 def test_an_async_hook_runs_in_the_task_of_an_async_handler():

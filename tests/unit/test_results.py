@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from pydantic import BaseModel, SecretStr, field_serializer
-from rota import App, AsyncClient, JobRef, ResultLost, TimedOut, UsageError
+from rota import App, AsyncClient, Cancel, JobRef, ResultLost, TimedOut, UsageError
 from rota.testing import Sandbox
 from typing_extensions import TypedDict
 
@@ -161,13 +161,13 @@ def test_wait_raises_if_the_worker_is_lost_after_the_commit_unless_the_transacti
     assert sandbox.client.wait(run(sandbox, early), 0) == 5
 
 
-def test_wait_raises_if_an_error_after_the_commit_has_prevented_a_result(sandbox):
+def test_wait_raises_if_a_cancel_after_the_commit_has_prevented_a_result(sandbox):
     def work(ctx):
         with ctx.transaction():
             pass
-        raise KeyError
+        raise Cancel
 
-    with pytest.raises(ResultLost, match="ended with KeyError after its transaction had committed"):
+    with pytest.raises(ResultLost, match="ended with Cancel after its transaction had committed"):
         sandbox.client.wait(run(sandbox, work, int), 0)
     assert sandbox.client.wait(run(sandbox, work, None), 0) is None
 

@@ -16,6 +16,12 @@ CHANGED = "rota changed"
 """A seal sets this key in `connection.info` if the handler has changed the session. No other run gets that connection."""
 
 
+def drop_if_changed(connection: sa.Connection) -> None:
+    """Keeps a connection out of its pool if a seal could not reset its session."""
+    if not (connection.closed or connection.invalidated) and connection.info.get(CHANGED):
+        connection.invalidate()
+
+
 def forbidden(what: str) -> Refused:
     """The error for a handler that tries to end its transaction."""
     return Refused(

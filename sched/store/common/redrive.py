@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.handlers.signature import check_args
-from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, DeadFilter, DeadResult, Redrive
+from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import Finding, find_job
@@ -37,6 +37,7 @@ class DeadRow(NamedTuple):
     matches: whether its reason or errors contain the text of the filter.
     redrives: how often it was redriven.
     revived: whether its tick is alive again.
+    spoiled: whether it has failed only after its completion.
     """
 
     job_id: str
@@ -46,6 +47,7 @@ class DeadRow(NamedTuple):
     matches: bool
     redrives: int
     revived: bool
+    spoiled: bool = False
 
 
 class Burying(Finding, Protocol):
@@ -116,7 +118,7 @@ def _take(
 def _choose(
     rows: Sequence[DeadRow], which: DeadFilter, batch: DeadResult, misfits: dict[str, str], *, alive: bool
 ) -> None:
-    """Sorts a batch into `runs`, and `left` with the reasons. `alive` also takes runs whose tick is alive again."""
+    """Sorts a batch into `runs`, and `left` with the reasons. `alive` also takes those that must not run again."""
     for row in rows:
         key = RunKey(row.job_id, row.scheduled_for)
         if not row.matches:
@@ -126,8 +128,8 @@ def _choose(
         elif row.handler in misfits:
             batch.left[key] = misfits[row.handler]
             batch.misfits.add(misfits[row.handler])
-        elif row.revived and not alive:
-            batch.left[key] = ALIVE
+        elif (row.revived or row.spoiled) and not alive:
+            batch.left[key] = ALIVE if row.revived else TOOK_EFFECT
         elif len(batch) < which.limit:
             batch.runs.append(key)
         elif which.keys:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model import causes
-from rota.sched.model.attempts import Death
+from rota.sched.model.attempts import SPOILED, Death
 from rota.sched.model.backfill import MARK
 from rota.sched.model.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
 from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
@@ -113,6 +113,20 @@ HELD = "timestamptz '9999-12-31 00:00+00'"
 
 BACKFILLED = f"coalesce(errors -> 0 ? '{MARK}', false)"
 """SQL that is true for a backfilled run (`rota.sched.model.backfill`)."""
+
+IS_SPOILED = f"""coalesce(errors @> '[{{"{SPOILED}": true}}]', false)"""
+"""SQL for `Run.spoiled`."""
+
+DURABLE = (
+    "(select current_setting('synchronous_commit') <> 'off' or set_config('synchronous_commit', 'on', true) = 'on')"
+)
+"""A condition that is true, and makes the transaction outlast a crash of Postgres. Handlers end runs with the user's settings."""
+
+PROGRESS = "progress of attempts"
+"""The scope of the keys that have the progress of running attempts, by their fences.
+
+An update of the run's own row would make the handler's transaction fail if it is REPEATABLE READ or SERIALIZABLE.
+"""
 
 NO_OWN_RUN = f"not exists (select from rota.run r where r.job_id = j.id and not {BACKFILLED})"
 """SQL that is true if schedule `j` has no live runs, except backfilled ones."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
+from rota.sched.model.attempts import SPOILED
 from rota.sched.model.backfill import Recorded, rest_of_series
 from rota.sched.model.gates import gates
 from rota.sched.model.planning import takes_turns
@@ -22,7 +23,8 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import Schedule
 
 _r = t.run.c
-_RECORDED = sa.select(_r.scheduled_for, _r.state, _r.reason, sa.func.coalesce(_r.ended_at, _r.due_at), t.BACKFILLED)
+_STATE = sa.case(((_r.state == "discarded") & _r.errors.contains(f'"{SPOILED}": true'), "succeeded"), else_=_r.state)
+_RECORDED = sa.select(_r.scheduled_for, _STATE, _r.reason, sa.func.coalesce(_r.ended_at, _r.due_at), t.BACKFILLED)
 
 
 class Backfills(Base):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.model.attempts import COMMITTED
+from rota.sched.model.backfill import is_backfilled
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import Delete, portions
 from rota.sched.store.sql.replaced import LIVE_OR_DEAD
@@ -31,16 +33,18 @@ def keep(key: RunKey, text: str) -> Steps[bool]:
 
 
 def restored(run: Run) -> Steps[Run]:
-    """A redriven run with its latest committed checkpoint, unless it has a later one."""
-    if run.lineage is None or run.checkpoint is not None:
+    """A redriven or backfilled run with the latest committed checkpoint of its tick, unless it has a later one."""
+    if run.checkpoint is not None or not (run.lineage or is_backfilled(json.loads(run.errors or "[]"))):
         return run
     rows = yield Query(sa.select(t.key.c.request).where(t.key.c.id == t.key_id(str(run.key), COMMITTED)))
     return run._replace(checkpoint=rows[0][0][_TICK:]) if rows else run
 
 
 def forget() -> Steps[None]:
-    """Deletes the checkpoints of runs that are neither alive nor dead."""
+    """Deletes the checkpoints of ticks that neither a redrive nor a backfill can run again."""
     k, r = t.key.c, t.run.c
-    run = sa.exists().where(r.job_id == k.job_id, r.scheduled_for == sa.func.substr(k.request, 1, _TICK), LIVE_OR_DEAD)
-    for ids in portions(id_ for (id_,) in (yield Query(sa.select(k.id).where(k.until == _UNTIL, ~run)))):
+    run = sa.exists().where(r.job_id == k.job_id, r.scheduled_for == sa.func.substr(k.request, 1, _TICK))
+    gap = sa.exists().where(t.job.c.id == k.job_id) & ~run.where(r.state == "succeeded")
+    unneeded = sa.select(k.id).where(k.until == _UNTIL, ~run.where(LIVE_OR_DEAD), ~gap)
+    for ids in portions(id_ for (id_,) in (yield Query(unneeded))):
         yield Query(Delete(t.key).where(k.id.in_(ids)))

@@ -149,4 +149,5 @@ def passes(row: Any, which: Selection) -> bool:
 def _dead_row(run: Run, which: DeadFilter) -> DeadRow:
     matches = passes(run, which)
     redrives = len(json.loads(run.lineage or "[]"))
-    return DeadRow(*run.key, datetime.fromisoformat(str(run.ended_at)), run.handler, matches, redrives, revived=False)
+    died_at = datetime.fromisoformat(str(run.ended_at))
+    return DeadRow(*run.key, died_at, run.handler, matches, redrives, revived=False, spoiled=run.spoiled)

@@ -20,7 +20,6 @@ _WRONG_STATE = 1399
 """MySQL's error for a statement that an XA transaction does not allow."""
 _NOT_SUPPORTED = 1235
 """The error of a Galera cluster, which has no XA transactions."""
-_OUTLIVE = {sqlite3.SQLITE_ATTACH, sqlite3.SQLITE_CREATE_TEMP_TABLE}
 _CHANGES_SESSION = re.compile(r"\s*(set\s+(?!transaction\b|statement\b)|use\b|create\s+temporary\b)", re.IGNORECASE)
 _SET_TRANSACTION = re.compile(r"\s*set\s+(session\s+)?transaction\b", re.IGNORECASE)
 
@@ -42,8 +41,11 @@ def _authorizer(connection: sa.Connection) -> Iterator[None]:
 
     changed = []
 
-    def decide(action: int, _: object, value: object, *__: object) -> int:
-        if action in _OUTLIVE or (action == sqlite3.SQLITE_PRAGMA and value is not None):
+    def decide(action: int, _: object, value: object, schema: object, *__: object) -> int:
+        temporary = (
+            schema == "temp" and action == sqlite3.SQLITE_INSERT
+        )  # each new object there adds a row to its catalog
+        if temporary or action == sqlite3.SQLITE_ATTACH or (action == sqlite3.SQLITE_PRAGMA and value is not None):
             changed.append(action)
         allowed = action != sqlite3.SQLITE_TRANSACTION and driver.in_transaction
         return sqlite3.SQLITE_OK if allowed else sqlite3.SQLITE_DENY

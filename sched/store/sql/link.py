@@ -267,8 +267,8 @@ def translate(error: exc.DBAPIError) -> RotaError:
 
 
 def is_outage(error: exc.DBAPIError) -> bool:
-    """Whether an error of a handler's transaction was caused by an outage of the store."""
-    return error.connection_invalidated or (_collided(error) and not isinstance(error, exc.IntegrityError))
+    """Whether an error of a handler's transaction was caused by an outage. A locked SQLite file is a store that is away."""
+    return error.connection_invalidated or _locked(error)
 
 
 def is_contention(error: BaseException) -> bool:

@@ -185,12 +185,12 @@ class DjangoTransaction(HandlerTransaction):
             )
         _CHECKED[pools].add(alias)
 
-    def _drive(self, txn: Transaction[Any]) -> Any:
+    def drive(self, txn: Transaction[Any]) -> Any:
         self.database.validate_thread_sharing()
         with self.database.wrap_database_errors:
             return self._pools.store.run_on(self.database.connection, txn)
 
-    def _execute(self, write: Write) -> None:
+    def _execute(self, _: Any, write: Write) -> None:
         execute(self.database, write)
 
     @contextmanager
@@ -233,8 +233,8 @@ class SandboxTransaction(DjangoTransaction):
             store.end(error)
             raise
 
-    def _drive(self, txn: Transaction[Any]) -> Any:
-        return HandlerTransaction._drive(self, txn)  # noqa: SLF001 - as above
+    def drive(self, txn: Transaction[Any]) -> Any:
+        return HandlerTransaction.drive(self, txn)
 
 
 class _Guard:

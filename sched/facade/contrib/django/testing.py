@@ -97,7 +97,7 @@ class Sandbox(testing.Sandbox):
                 del self._uncommitted[job]
             ctx = CURRENT.get()
             block = ctx and open_transaction(ctx)
-            (block._drive if block else self.client.run)(_delete(undone))  # noqa: SLF001 - the block may be ending
+            (block.drive if block else self.client.run)(_delete(undone))  # the block may be ending
 
     def _commit(self, commit: Callable[[], None]) -> None:
         commit()

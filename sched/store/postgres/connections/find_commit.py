@@ -1,4 +1,4 @@
-"""Finds the commands in SQL text that end a transaction, or outlive it. Pure.
+"""Finds the commands in SQL text that end a transaction. Pure.
 
 Inside a transaction block, Postgres lets no function or procedure commit. So only a statement's first words matter.
 """
@@ -39,18 +39,6 @@ def ending(text: str) -> str | None:
             joined = " ".join(words)
             in_body = " begin atomic" in joined and not joined.endswith(" begin atomic end")
     return None
-
-
-def changes_session(text: str) -> bool:
-    """Whether `text` may change a setting beyond the end of the transaction.
-
-    >>> changes_session("set search_path to acme"), changes_session("set local role acme"), changes_session("update t set a = 1")
-    (True, False, False)
-    """
-    return "set_config" in text or any(
-        words[:1] == ["set"] and words[1:2] not in (["local"], ["transaction"], ["constraints"])
-        for words in _statements(text, whole=";" in text)
-    )
 
 
 def _statements(text: str, *, whole: bool) -> Iterator[list[str]]:

@@ -1,38 +1,50 @@
 """Seals the transaction of a handler, so that only Rota can end it.
 
-Inside psycopg's own transaction block, a connection refuses `commit()`, `rollback()` and autocommit. The cursors of this module refuse
-SQL text that does the same.
+A sealed connection refuses `commit()` and `rollback()`, and the cursors of this module refuse SQL text that does the same. The end
+of the transaction resets the session, whatever has run in it.
 """
 
 from __future__ import annotations
 
-from contextlib import contextmanager
-from functools import lru_cache
+from contextlib import contextmanager, suppress
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakKeyDictionary
 
 import psycopg
-from psycopg import sql
-from psycopg.pq import TransactionStatus
+from psycopg import errors, sql
+from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import Refused
 from rota.sched.handlers.context import CURRENT
-from rota.sched.store.common.forbid_commit import forbidden, is_async, with_driver
-from rota.sched.store.postgres.connections.find_commit import changes_session, ending
+from rota.sched.store.common.forbid_commit import CHANGED, forbidden, is_async, with_driver
+from rota.sched.store.postgres.connections.find_commit import ending
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     import sqlalchemy as sa
+    from psycopg.pq.abc import PGresult
     from rota.sched.handlers.context import Context
     from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 
 _HOLDERS: WeakKeyDictionary[psycopg.BaseConnection[Any], Context | None] = WeakKeyDictionary()
 """The connections that are sealed, each with the attempt that uses it."""
-_CHANGED: WeakSet[psycopg.BaseConnection[Any]] = WeakSet()
-"""The connections whose handler has changed a setting, which the next run must not inherit."""
-# This runs before the commit, because a pooler then lends the session to others. Deferred triggers still get the handler's settings.
-_RESET = "set constraints all immediate; reset all; reset role"
+_RESET = b"""reset session authorization; reset role; reset all; close all; unlisten *; discard temp;
+select from pg_advisory_unlock_all(), pg_prepared_statement() where from_sql"""
+"""DISCARD ALL without its plans, the cached numbers of sequences and the driver's statements. Returns a row if the handler has prepared one.
+
+It shares a message with the end of the transaction, so it costs no round trip, and a pooler cannot lend the session in between.
+"""
+_RESTORED = (
+    "application_name",
+    "client_encoding",
+    "DateStyle",
+    "IntervalStyle",
+    "TimeZone",
+    "standard_conforming_strings",
+)
+"""A pooler sets these for each client, so a reset takes them away."""
 _LONG = 4000
 """Longer statements usually contain their data, so a cache would only keep their memory."""
 
@@ -40,49 +52,43 @@ _LONG = 4000
 @contextmanager
 def seal(connection: sa.Connection, headroom: Headroom) -> Iterator[None]:
     """Begins a transaction that the handler cannot end. Commits it at the end of the block, or rolls back after an error."""
-    block = _Block(connection)
-    driver = _begin(connection, block, headroom)
-    _HOLDERS[driver] = CURRENT.get()
+    driver = _begin(connection, headroom)
+    _HOLDERS[driver], driver.sealed = CURRENT.get(), True
     try:
         yield
-        if driver in _CHANGED:
-            with _as_sqlalchemy_raises():
-                with_driver(connection, lambda _: driver.execute(_RESET, prepare=False))
-    except BaseException as error:
+        if driver._num_transactions:  # noqa: SLF001 - psycopg would refuse each later commit
+            raise forbidden("leaving a transaction() of the driver open")  # noqa: TRY301 - it has to roll back
+    except BaseException:
         if not driver.closed:
-            block.end(error)
+            with suppress(psycopg.Error):
+                _end(connection, driver, b"rollback")
         raise
     else:
-        with _as_sqlalchemy_raises():
-            block.end(None)
+        try:
+            _end(connection, driver, b"commit")
+        except psycopg.Error as error:
+            from sqlalchemy import exc  # noqa: PLC0415 - the engine has imported it
+
+            # A deferred constraint fails at the commit. A retry policy has to see the same error as for any other constraint.
+            raise exc.DBAPIError.instance(None, None, error, psycopg.Error) from error
     finally:
         del _HOLDERS[driver]
-        _CHANGED.discard(driver)
 
 
-@contextmanager
-def _as_sqlalchemy_raises() -> Iterator[None]:
-    """A deferred constraint fails at the commit. A retry policy has to see the same error as for any other constraint."""
-    try:
-        yield
-    except psycopg.Error as error:
-        from sqlalchemy import exc  # noqa: PLC0415 - the engine has imported it
-
-        raise exc.DBAPIError.instance(None, None, error, psycopg.Error) from error
-
-
-def _begin(connection: sa.Connection, block: _Block, headroom: Headroom) -> Any:
+def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
     """Begins the transaction, and returns the driver's connection. BEGIN also finds connections that were closed in the pool."""
     while True:
         driver: Any = connection.connection.driver_connection
         used = issubclass(driver.cursor_factory, _Checking)
         driver.row_factory = tuple_row  # an earlier handler may have chosen another
         driver.cursor_factory = _AsyncCursor if is_async(connection) else _Cursor
+        begin = partial(_send, connection, driver, b"begin")
         try:
             if driver.prepare_threshold is None:  # see `session.pooled`
-                headroom.enter(connection, block.begin, lambda: block.end(psycopg.Rollback()))
+                connection.info.setdefault(_RESET, _restoring(driver))
+                headroom.enter(connection, begin, partial(_send, connection, driver, b"rollback"))
             else:
-                block.begin()
+                begin()
         except psycopg.OperationalError:
             if not used:
                 raise
@@ -93,25 +99,33 @@ def _begin(connection: sa.Connection, block: _Block, headroom: Headroom) -> Any:
             return driver
 
 
-class _Block:
-    """psycopg's transaction block, on a synchronous or an asyncio connection."""
+def _restoring(driver: Any) -> bytes:
+    values = {name: value for name in _RESTORED if (value := driver.info.parameter_status(name))}
+    return b"".join(sql.SQL(f"; set {name} = {{}}").format(value).as_bytes(driver) for name, value in values.items())
 
-    def __init__(self, connection: sa.Connection) -> None:
-        self._connection = connection
-        self._enter, self._exit = ("__aenter__", "__aexit__") if is_async(connection) else ("__enter__", "__exit__")
 
-    def begin(self) -> None:
-        driver: Any = self._connection.connection.driver_connection
-        self._driver, self._block = driver, driver.transaction()
-        with_driver(self._connection, lambda _: getattr(self._block, self._enter)())
+def _end(connection: sa.Connection, driver: Any, how: bytes) -> None:
+    """Commits or rolls back, and leaves nothing in the session. If it cannot be sure of that, it closes the connection."""
+    driver.sealed, driver.committing, clean = False, how == b"commit", False
+    info = {} if connection.closed or connection.invalidated else connection.info
+    try:
+        results = _send(connection, driver, how + b"; " + _RESET + info.get(_RESET, b""))
+        left = any(result.status == ExecStatus.FATAL_ERROR or result.ntuples for result in results)
+        clean = not (left or driver._num_transactions)  # noqa: SLF001 - as above
+        if how == b"rollback":  # the driver's statements may be about tables that are gone now
+            driver._prepared.clear()  # noqa: SLF001 - as `rollback()` does
+    finally:
+        driver.committing = False
+        if not clean:
+            info[CHANGED] = True
 
-    def end(self, error: BaseException | None) -> None:
-        leave = getattr(self._block, self._exit)
-        self._driver.committing = error is None
-        try:
-            with_driver(self._connection, lambda _: leave(error and type(error), error, None))
-        finally:
-            self._driver.committing = False
+
+def _send(connection: sa.Connection, driver: Any, statements: bytes) -> list[PGresult]:
+    """Returns the result of each statement. Raises only the error of the first."""
+    results: list[PGresult] = with_driver(connection, lambda _: driver.wait(driver.ask(statements)))
+    if results[0].status == ExecStatus.FATAL_ERROR:
+        raise errors.error_from_result(results[0], encoding=driver.info.encoding)
+    return results
 
 
 class _Checking:
@@ -121,7 +135,7 @@ class _Checking:
 
     def _check(self, query: Any) -> Any:
         connection, run = self.connection, CURRENT.get()
-        if run is not None and _HOLDERS.get(connection) is not run:
+        if run is not None and _HOLDERS.get(connection, False) not in (run, None):  # a group belongs to all its runs
             raise Refused(
                 f"run {run.idempotency_key} uses the connection of a ctx.transaction() that is not open for it, and that other runs "
                 "share: move the statement into the block, or open a connection of your own"
@@ -130,11 +144,8 @@ class _Checking:
             if connection.pgconn.transaction_status == TransactionStatus.IDLE:
                 raise forbidden("ending the transaction")
             text = _text(query, connection)
-            command, changes = _effects(text) if len(text) < _LONG else _effects.__wrapped__(text)
-            if command:
+            if command := (_ending if len(text) < _LONG else ending)(text):
                 raise forbidden(command)
-            if changes:
-                _CHANGED.add(connection)
         return query
 
     def execute(self, query: Any, *args: Any, **options: Any) -> Any:
@@ -158,9 +169,7 @@ class _AsyncCursor(_Checking, psycopg.AsyncCursor[Any]):
     pass
 
 
-@lru_cache(maxsize=256)
-def _effects(text: str) -> tuple[str | None, bool]:
-    return ending(text), changes_session(text)
+_ending = lru_cache(maxsize=256)(ending)
 
 
 def _text(query: Any, connection: psycopg.BaseConnection[Any]) -> str:

@@ -6,7 +6,6 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import psycopg
-from psycopg import errors
 from psycopg.pq import TransactionStatus
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.postgres.connections.link import translate
@@ -17,10 +16,8 @@ if TYPE_CHECKING:
 
     import sqlalchemy as sa
 
-_CLASSES = ("08", "53", "57", "58", "25006")
-"""Prefixes of the SQLSTATEs of an outage: no connection, no disk space or memory, a shutdown, an I/O error, a standby."""
-_OF_THE_STATEMENT = (errors.QueryCanceled, errors.ConfigurationLimitExceeded)
-"""Errors in these classes that are no outage, because a smaller or faster statement would succeed."""
+_OF_THE_SERVER = ("53100", "58030", "25006", "08P01")
+"""The SQLSTATEs of an outage that leaves the connection open: a full disk, an I/O error, a standby, a pooler without a server."""
 _CLOSED = "the connection is closed"
 """The driver's error text for a connection that the handler itself closed."""
 
@@ -59,6 +56,10 @@ def _raise_outage(error: BaseException | None) -> None:
 
 
 def _is_outage(error: psycopg.Error) -> bool:
-    if isinstance(error, _OF_THE_STATEMENT):
-        return False
-    return error.sqlstate.startswith(_CLASSES) if error.sqlstate else str(error) != _CLOSED
+    """A function or a foreign table can raise any SQLSTATE, so the class of an error does not decide."""
+    if not error.sqlstate:
+        return str(error) != _CLOSED
+    return error.sqlstate in _OF_THE_SERVER or (error.diag.severity_nonlocalized or error.diag.severity) in {
+        "FATAL",
+        "PANIC",
+    }

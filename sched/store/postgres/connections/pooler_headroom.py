@@ -58,7 +58,7 @@ class Headroom:
         self._trying = False
         self._given_way = 0
 
-    def enter(self, connection: sa.Connection, begin: Callable[[], None], give_back: Callable[[], None]) -> None:
+    def enter(self, connection: sa.Connection, begin: Callable[[], object], give_back: Callable[[], object]) -> None:
         """Begins a transaction once another server connection is left. Raises Unreachable after WAIT_SECONDS."""
         end = time.monotonic() + WAIT_SECONDS
         while time.monotonic() < end:

@@ -19,7 +19,7 @@ from psycopg.pq import ExecStatus
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store.postgres.connections.session import IDLE_SECONDS
 from rota.sched.store.postgres.connections.waits import POLL_SECONDS
-from rota.sched.store.user_writes import WriteFailed, execute_each
+from rota.sched.store.user_writes import WriteFailed, execute, execute_each
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -67,24 +67,23 @@ def execute_all(connection: sa.Connection, writes: Sequence[Write]) -> None:
             execute_each(connection, some, first)
         else:
             try:
-                connection.execute(some[0].statement, [write.values for write in some]).close()
+                execute(connection, *some)
             except Exception as error:
                 raise WriteFailed(None) from error
         first += len(some)
 
 
 def _kind(write: Write) -> object:
-    """Neighbours of the same kind are sent together. SQLAlchemy would merge inserts that return rows into one statement."""
+    """Neighbours of the same kind are sent together."""
     if isinstance(write.statement, SqlText):
         return SqlText
-    alone = write.variables is not None or not write.values or getattr(write.statement, "exported_columns", None)
-    return None if alone else (id(write.statement), *write.values)
+    return (id(write.statement), *write.values) if write.repeatable and write.values else None
 
 
 def _pipeline(connection: sa.Connection, writes: Sequence[Write], first: int) -> None:
     driver: Any = connection.connection.driver_connection
     adapt, bound = Transformer(driver), []
-    for position, (statement, values, _) in enumerate(writes, first):
+    for position, (statement, values, *_) in enumerate(writes, first):
         try:
             dumped = adapt.dump_sequence(values, [PyFormat.AUTO] * len(values))
         except Exception as error:  # noqa: BLE001 - a user's adapter may raise anything

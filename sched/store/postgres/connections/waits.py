@@ -16,9 +16,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import psycopg
 from psycopg import generators, waiting
 from psycopg.pq import ExecStatus, TransactionStatus
+from rota.sched.store.common.forbid_commit import forbidden
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
+
+    from psycopg.pq.abc import PGresult
 
 T = TypeVar("T")
 
@@ -41,6 +44,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
     """The end of all waits, in monotonic time."""
     committing = False
     """Whether the statement under way may commit. An interrupt then closes the connection, where the driver would cancel."""
+    sealed = False
+    """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
     is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
     suspect: Callable[[], None] | None = None
 
@@ -88,11 +93,20 @@ class _Waiting(psycopg.BaseConnection[Any]):
             value: T = done.value
         if self._cancelled_waits and self.pgconn.transaction_status == TransactionStatus.IDLE:
             self._cancelled_waits.clear()
-            self.pgconn.send_query(_EMPTY_RECORD)
-            results = yield from self._bounded(generators.execute(self.pgconn))
+            results = yield from self._bounded(self.ask(_EMPTY_RECORD))
             if results[-1].status != ExecStatus.TUPLES_OK:
                 raise psycopg.OperationalError("a commit was cancelled before the standby had confirmed it")
         return value
+
+    def ask(self, statements: bytes) -> Generator[Any, Any, list[PGresult]]:
+        """Sends statements in one message, for `wait`. Unlike `execute`, this also returns the results before an error."""
+        self.pgconn.send_query(statements)
+        results: list[PGresult] = yield from generators.execute(self.pgconn)
+        return results
+
+    def _check_unsealed(self, method: str) -> None:
+        if self.sealed:
+            raise forbidden(f"the driver's {method}()")
 
     def _give_up(self, error: BaseException) -> None:
         if isinstance(error, _LeftError) or (self.committing and not isinstance(error, Exception)):
@@ -101,6 +115,14 @@ class _Waiting(psycopg.BaseConnection[Any]):
 
 class Connection(_Waiting, psycopg.Connection[Any]):
     """A synchronous connection."""
+
+    def commit(self) -> None:
+        self._check_unsealed("commit")
+        super().commit()
+
+    def rollback(self) -> None:
+        self._check_unsealed("rollback")
+        super().rollback()
 
     def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
         try:
@@ -114,6 +136,14 @@ class Connection(_Waiting, psycopg.Connection[Any]):
 
 class AsyncConnection(_Waiting, psycopg.AsyncConnection[Any]):
     """An asyncio connection."""
+
+    async def commit(self) -> None:
+        self._check_unsealed("commit")
+        await super().commit()
+
+    async def rollback(self) -> None:
+        self._check_unsealed("rollback")
+        await super().rollback()
 
     async def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
         try:

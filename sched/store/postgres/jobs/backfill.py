@@ -6,7 +6,17 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.backfill import Fill, Recorded
 from rota.sched.model.job import INHERITED
-from rota.sched.store.postgres.fragments import ALONE, BACKFILLED, JOB_TO_RUN, WAKE_CHANNEL, columns, gates, late, tick
+from rota.sched.store.postgres.fragments import (
+    ALONE,
+    BACKFILLED,
+    IS_SPOILED,
+    JOB_TO_RUN,
+    WAKE_CHANNEL,
+    columns,
+    gates,
+    late,
+    tick,
+)
 from rota.sched.store.postgres.jobs.claim import expires
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.timing.plan import SERIES
@@ -21,7 +31,8 @@ RECORDED = f"""
 select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
   select scheduled_for, state, null as reason, due_at as at, {BACKFILLED} as backfilled from rota.run where {_WITHIN}
   union all select scheduled_for, 'dead', null, died_at, false from rota.dead where {_WITHIN}
-  union all select scheduled_for, outcome, reason, ended_at, false from rota.history where {_WITHIN} and ended_at >= %(since)s
+  union all select scheduled_for, case when {IS_SPOILED} then 'succeeded' else outcome end, reason, ended_at, false
+    from rota.history where {_WITHIN} and ended_at >= %(since)s
   union all (
     select scheduled_for, outcome, reason, ended_at, false from rota.history
     where job_id = %(id)s and ended_at >= %(first)s and scheduled_for < %(first)s and outcome = 'skipped'

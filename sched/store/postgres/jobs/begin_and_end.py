@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
-from rota.sched.base.ids import RunKey
+from rota.sched.base.ids import RunKey, partition_of
 from rota.sched.model.attempts import COMMITTED, NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.declared_schedules import FOR_EVER
 from rota.sched.model.limits import JOB
@@ -15,13 +15,17 @@ from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
+    BACKFILLED,
     DEAD,
     DEATH,
     DIED_AGAIN,
+    DURABLE,
     IDLE,
+    IS_SPOILED,
     LIVE_MEMBER,
     PAST,
     PENDING,
+    PROGRESS,
     SAME_RUN,
     SLOT_NOTE,
     WAKE_CHANNEL,
@@ -82,7 +86,7 @@ took as (
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
     extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
-    r.policy::text, coalesce(r.checkpoint::text, case when r.lineage is not null then ({_COMMITTED}) end),
+    r.policy::text, coalesce(r.checkpoint::text, case when r.lineage is not null or {BACKFILLED} then ({_COMMITTED}) end),
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null
 )
@@ -172,7 +176,7 @@ died as (
   from gone where outcome = 'dead'
   {DIED_AGAIN}
 )
-select n, limits from gone
+select n, limits from gone where {DURABLE}
 """
 
 
@@ -198,17 +202,27 @@ returning x.n, r.limits
 
 def _keep(free: str) -> str:
     return f"""
-update rota.run r set
-  checkpoint = case x.kind when 'checkpoint' then x.value else r.checkpoint end,
-  progress = case x.kind when 'progress' then x.value || jsonb_build_object('at', {tick("clock_timestamp()")}) else r.progress end
-from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(results)s::jsonb[])
-  with ordinality x(id, tick, xfence, kind, value, n)
-where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n, null
+update rota.run r set checkpoint = x.value
+from {_REPORTS} where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.n, null
 """
 
 
+_REPORTS = """unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(results)s::jsonb[])
+  with ordinality x(id, tick, xfence, value, n)"""
+REPORT = f"""
+with valid as (select x.* from {_REPORTS} join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running'),
+kept as (
+  insert into rota.key (scope, key, job_id, request, until)
+  select distinct on (xfence) '{PROGRESS}', xfence::text, id, (value || jsonb_build_object('at', {tick("clock_timestamp()")}))::text,
+    '{FOR_EVER}'::timestamptz from valid
+  on conflict (scope, key) do update set request = excluded.request
+)
+select n, null from valid
+"""
+HOLDS = "select 1 from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running'"
+
 FINISH, RETURN, KEEP = (statement(f"{_FREE} and ") for statement in (_finish, _return, _keep))
-_WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep("")}
+_WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep(""), REPORT: REPORT}
 """The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `_FREE`."""
 
 COMPLETE = f"""
@@ -219,7 +233,7 @@ past as (
   insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result)
   select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb from gone
 )
-select 1, limits from gone
+select 1, limits from gone where {DURABLE}
 """
 """FINISH for the one run of a `ctx.transaction()`. With the user's settings, Postgres would plan FINISH anew for each call."""
 
@@ -240,14 +254,28 @@ from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(r
   %(errors)s::jsonb[]) x(id, tick, xfence, reason, result, error)
 where h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence and h.outcome = 'succeeded'
   and (h.reason is null and x.reason is not null or h.result = '{NO_RESULT}' or h.result is null and x.result <> '{NO_RESULT}'
-    or x.error is not null and not coalesce(h.errors @> '[{{"after_commit": true}}]', false))
+    or x.error is not null and not {IS_SPOILED})
 """
+
+
+SPOIL = f"""
+with gone as (
+  delete from rota.history where job_id = %(id)s and ended_at > now() - interval '7 days' and scheduled_for = %(tick)s
+    and fence = %(fence)s and outcome = 'succeeded' returning *
+)
+insert into rota.dead ({PAST}, policy, part, died_at, reason, errors)
+select {PAST}, %(policy)s::jsonb, %(part)s, clock_timestamp(), %(reason)s, {with_error("gone.errors", "x.error")}
+from gone, (select %(error)s::jsonb as error) x
+{DIED_AGAIN}
+"""
+"""Moves a run from history to the dead ones. A repetition finds no row."""
 
 
 _STATEMENTS = {
     **dict.fromkeys(("succeeded", "dead", "cancelled"), FINISH),
     **dict.fromkeys(("retry", "snooze", "release"), RETURN),
-    **dict.fromkeys(("checkpoint", "progress"), KEEP),
+    "checkpoint": KEEP,
+    "progress": REPORT,
     "pardon": PARDON,
 }
 """The statement for each kind of end, except `completed`, whose table depends on the day."""
@@ -295,6 +323,10 @@ class BeginAndEnd:
             yield from _notify(rows)
             return {} if rows else (yield from _standings([end.key]))[0]
         return (yield from _settle(ends))
+
+    @staticmethod
+    def holds(key: RunKey, fence: int) -> Steps[bool]:
+        return bool((yield Query(HOLDS, (*key, fence))))
 
     @transaction(pinned=True)
     def commit_checkpoint(self, end: End) -> Steps[dict[RunKey, Standing]]:
@@ -370,6 +402,9 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
     for end in sorted(ends, key=attrgetter("key")):  # the order in which rows are locked
         if end.kind != "completed":
             batches[_STATEMENTS[end.kind]].append(end)
+        elif end.spoiled:
+            job_id, at = end.key
+            yield Query(SPOIL, {**end._asdict(), "id": job_id, "tick": at, "part": partition_of(job_id)})
         elif end.reason or end.result or end.error:
             late.append(end)
     yield from _append(late)

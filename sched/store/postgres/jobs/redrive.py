@@ -12,7 +12,7 @@ from rota.sched.model.job import INHERITED
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.postgres.filters import conditions, mentions, parameters
-from rota.sched.store.postgres.fragments import HAS_CAUSE, JOB_TO_RUN, PAST, WAKE_CHANNEL, columns, tick
+from rota.sched.store.postgres.fragments import HAS_CAUSE, IS_SPOILED, JOB_TO_RUN, PAST, WAKE_CHANNEL, columns, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -38,7 +38,7 @@ select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
   (%(error)s::text is null or {mentions()})
     and (%(cause)s::text is null or {HAS_CAUSE}),
   coalesce(jsonb_array_length(d.lineage), 0),
-  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for)
+  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {IS_SPOILED}
 from ({rows}) d order by {_ORDER}
 """
 

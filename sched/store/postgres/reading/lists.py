@@ -15,7 +15,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.create_history_days import DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
-from rota.sched.store.postgres.fragments import ALIVE, HELD, RESULT_MAY_COME, array, quoted, tick
+from rota.sched.store.postgres.fragments import ALIVE, HELD, PROGRESS, RESULT_MAY_COME, array, quoted, tick
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.jobs.shared import Shared
@@ -94,6 +94,7 @@ _EXPRESSIONS = {
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
     "limits": "limits::jsonb",
+    "progress": f"coalesce((select request::jsonb from rota.key where scope = '{PROGRESS}' and key = x.fence::text), progress)",
     "late_result": f"case when result = '{NO_RESULT}' then case when {RESULT_MAY_COME} then 'pending' else 'lost' end end",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
 }

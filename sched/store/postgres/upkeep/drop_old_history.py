@@ -17,7 +17,7 @@ from rota.sched.model.attempts import COMMITTED
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
-from rota.sched.store.postgres.fragments import tick
+from rota.sched.store.postgres.fragments import PROGRESS, tick
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -44,9 +44,15 @@ select 1 from old
 """
 
 _SAME_TICK = f"""job_id = k.job_id and k.key = job_id::text || '@' || {tick("scheduled_for")}"""
+# A schedule may backfill a tick that has not succeeded. Older successes would take long to find, and only leave a key behind.
 FORGET_CHECKPOINTS = f"""
 delete from rota.key k where scope = '{COMMITTED}'
   and not exists (select from rota.run where {_SAME_TICK}) and not exists (select from rota.dead where {_SAME_TICK})
+  and (not exists (select from rota.job j where j.id = k.job_id)
+    or exists (select from rota.history where {_SAME_TICK} and outcome = 'succeeded' and ended_at > now() - interval '1 hour'))
+"""
+FORGET_PROGRESS = f"""
+delete from rota.key k where scope = '{PROGRESS}' and not exists (select from rota.run r where r.job_id = k.job_id and r.fence::text = k.key)
 """
 
 STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"
@@ -108,6 +114,7 @@ def _drop_unread(day: str) -> Steps[str | None]:
 def _forget() -> Steps[int]:
     """Deletes old members, old checkpoints and a batch of expired keys. Returns the number of keys that it has looked at."""
     yield Query(FORGET_CHECKPOINTS)
+    yield Query(FORGET_PROGRESS)
     yield Query(FORGET_MEMBERS)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
 
