@@ -21,7 +21,7 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings quick test test-all test-latest test-lowest test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings handlers quick test test-all test-latest test-lowest test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -64,6 +64,10 @@ fuzz: setup ## send hostile inputs to every interface while valid jobs run (N=10
 crossings: setup ## let a state machine cross features on a virtual clock, on new seeds (MINUTES=2 SEED= STORE=sqlite|postgres)
 	@$(if $(filter sqlite,$(STORE)),,$(SERVICES) run --) $(VENV)/python tests/crossings/run.py $(if $(MINUTES),--minutes $(MINUTES)) \
 	  $(if $(SEED),--seed $(SEED)) $(if $(STORE),--store $(STORE))
+
+handlers: setup ## compare generated handlers and statements with the rule for writes, on new seeds (ROUNDS=20 SEED=)
+	@ROTA_HANDLERS_ROUNDS=$(or $(ROUNDS),20) ROTA_HANDLERS_SEED=$(or $(SEED),$$(date +%s)) \
+	  $(FOR_TESTS) -- $(VENV)/pytest -n 3 tests/handlers tests/store/test_statements.py
 
 quick: lint ## run the linters and the tests that need no server, in a few minutes (TESTS="options for pytest")
 	@$(VENV)/pytest -q -n auto --dist loadgroup --quick tests/unit tests/store tests/broker tests/field $(TESTS)

@@ -37,6 +37,7 @@ TRANSACTION = "workers/transaction.py"
 CHILD = "workers/isolated_child.py"
 ISOLATED = "workers/isolated.py"
 GROUP = "workers/group_commit.py"
+HANDOVER = "workers/handover.py"
 WRITE_LANES = "workers/write_lanes.py"
 RECORDING = "workers/writes.py"
 CONTEXT = "workers/context.py"
@@ -681,7 +682,7 @@ MUTATIONS = (
         (
             Edit(
                 WORKING,
-                "{SAME_RUN} and r.fence = x.xfence and r.state = 'running' returning x.n",
+                "{SAME_RUN} and r.fence = x.xfence and r.state = 'running' and {DURABLE} returning x.n",
                 "{SAME_RUN} and r.state = 'running' returning x.n",
             ),
         ),
@@ -1025,17 +1026,17 @@ MUTATIONS = (
         (f"{CROSSINGS}[118]",),
     ),
     # Rule 12: writes commit with the completion of their run, under its fence.
-    Mutation("group-writes-without-fence", 12, (Edit(GROUP, " if end.key not in refused]", "]"),), (STALE_WRITES,)),
+    Mutation("group-writes-without-fence", 12, (Edit(HANDOVER, " if end.key not in refused]", "]"),), (STALE_WRITES,)),
     Mutation(
         "repeated-group-writes-again",
         12,
-        (Edit(GROUP, "if end.key not in refused]", "if end.key not in refused or group[n][0].sent]"),),
+        (Edit(HANDOVER, "if end.key not in refused]", "if end.key not in refused or refused[end.key].state is None]"),),
         (LOST_GROUP,),
     ),
     Mutation(
         "group-drops-following-jobs",
         12,
-        (Edit(GROUP, "for job in attempt.pending.jobs]", "for job in ()]"),),
+        (Edit(HANDOVER, "for job in pending.jobs]", "for job in ()]"),),
         (STALE_WRITES,),
     ),
     Mutation(
@@ -1099,7 +1100,10 @@ MUTATIONS = (
         (WRITE_EDGES + "test_a_lone_run_repeats_its_commit_without_effect_if_the_answer_is_lost",),
     ),
     Mutation(
-        "transaction-drops-pending-writes", 12, (Edit(TRANSACTION, "in pending.writes:", "in ():"),), (JOINING_WRITES,)
+        "transaction-drops-pending-writes",
+        12,
+        (Edit(TRANSACTION, "in pending.writes):", "in ()):"),),
+        (JOINING_WRITES,),
     ),
     Mutation(
         "rollback-drops-pending-writes",
@@ -1114,7 +1118,7 @@ MUTATIONS = (
     Mutation(
         "checkpoint-overtakes-writes",
         12,
-        (Edit(CONTEXT, "pending is not writes.NOTHING and", "pending is None and"),),
+        (Edit(CONTEXT, "pending.writes and", "pending is None and"),),
         (OVERTAKING,),
     ),
     Mutation(
@@ -1135,8 +1139,32 @@ MUTATIONS = (
     Mutation(
         "lone-completion-without-fence",
         12,
-        (Edit(WORKING, "and fence = %s and state", "and %s > 0 and state"),),
+        (
+            Edit(
+                WORKING, "and fence = %s and state = 'running' returning", "and %s > 0 and state = 'running' returning"
+            ),
+        ),
         (WRITE_EDGES + "test_a_lone_attempt_cannot_complete_a_run_that_a_later_one_has",),
+    ),
+    Mutation(
+        "job-follows-a-checkpoint",
+        0,
+        (Edit(HANDOVER, ' if end.kind == "succeeded" for job', " for job"),),
+        ("tests/handlers/test_handlers.py::test_the_sandbox_follows_the_rule",),
+    ),
+    Mutation(
+        "given-up-attempt-submits",
+        0,
+        (Edit(CONTEXT, "self._fenced(txn) if own else txn", "txn"),),
+        ("tests/store/test_handover.py::test_an_attempt_that_was_given_up_submits_nothing[False-postgres]",),
+    ),
+    Mutation(
+        "redrive-repeats-a-completed-run",
+        0,
+        (Edit("sched/store/common/redrive.py", "(row.revived or row.spoiled)", "row.revived"),),
+        (
+            "tests/store/test_handover.py::test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats_it[sqlite]",
+        ),
     ),
     # Rule 13: a checkpoint's commit without an answer.
     Mutation(
@@ -1179,7 +1207,7 @@ MUTATIONS = (
     Mutation(
         "redrive-forgets-checkpoint",
         0,
-        (Edit(WORKING, "case when r.lineage is not null then", "case when false then"),),
+        (Edit(WORKING, "case when r.lineage is not null or", "case when"),),
         (REDRIVEN + "[postgres]",),
     ),
     Mutation(
@@ -1203,7 +1231,7 @@ MUTATIONS = (
     Mutation(
         "sql-redrive-forgets-checkpoint",
         0,
-        (Edit(SQL_CHECKPOINTS, "if run.lineage is None or", "if True or"),),
+        (Edit(SQL_CHECKPOINTS, "if run.checkpoint is not None or", "if True or"),),
         (REDRIVEN + "[sqlite]",),
     ),
     Mutation(
@@ -1215,7 +1243,7 @@ MUTATIONS = (
     Mutation(
         "sql-dead-run-loses-checkpoint",
         0,
-        (Edit(SQL_CHECKPOINTS, "_TICK), LIVE_OR_DEAD)", "_TICK), r.ended_at.is_(None))"),),
+        (Edit(SQL_CHECKPOINTS, "run.where(LIVE_OR_DEAD)", "run.where(r.ended_at.is_(None))"),),
         (REDRIVEN + "[sqlite]",),
     ),
     Mutation(

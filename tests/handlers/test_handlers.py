@@ -1,0 +1,83 @@
+"""Generated handlers leave the rows and jobs of the model on every path. `make handlers` tries new seeds."""
+
+from __future__ import annotations
+
+import os
+import random
+from collections import Counter
+from pathlib import Path
+
+import pytest
+import sqlalchemy as sa
+from rota import Client, ResultLost, RunFailed
+from rota.testing import Sandbox
+
+from tests.handlers import player
+from tests.handlers.programs import Model, draw
+from tests.integration.conftest import fleet_on
+from tests.waiting import BOUND
+
+FIRST, ROUNDS = int(os.environ.get("ROTA_HANDLERS_SEED") or 0), int(os.environ.get("ROTA_HANDLERS_ROUNDS") or 1)
+seeds = pytest.mark.parametrize("seed", range(FIRST, FIRST + ROUNDS))
+ROWS = "select program, n from entry"
+
+
+def submit(client, handler, n, steps, folder):
+    return client.submit(handler.call(n, steps, str(folder)), key=f"program {n}", on_conflict="keep")
+
+
+def outcome(client, job):
+    try:
+        client.wait(job, BOUND)
+    except RunFailed as failed:
+        return failed.outcome
+    except ResultLost:  # its worker was killed after the commit
+        pass
+    return "succeeded"
+
+
+def findings(client, played, read_rows):
+    """The programs whose outcome, rows or jobs differ from the model. `played` has the job, steps and model of each."""
+    outcomes = [outcome(client, job) for job, *_ in played]
+    rows, jobs, found = read_rows(), [(job["args"]["program"], job["args"]["n"]) for job in client.jobs()], []
+    for n, (_, steps, model) in enumerate(played):
+        seen = outcomes[n], *(Counter(number for program, number in each if program == n) for each in (rows, jobs))
+        if seen != (wanted := (model.outcome, model.rows, model.jobs)):
+            found.append(f"{steps}\n  left {seen}\n  not  {wanted}")
+    return "\n".join(sorted(found, key=len))
+
+
+@pytest.mark.slow
+@seeds
+def test_the_sandbox_follows_the_rule(seed, tmp_path):
+    dice, played = random.Random(seed), []
+    with Sandbox(player.app) as sandbox:
+        with sandbox.transaction() as connection:
+            connection.execute(sa.text(player.TABLE))
+        for n in range(60):
+            steps, killed = draw(dice), n % 3 == 0
+            job = submit(sandbox.client, (player.in_thread, player.in_task)[n % 2], n, steps, tmp_path)
+            if killed:
+                sandbox.kill_worker()
+            sandbox.advance(1)
+            played.append((job, steps, Model(steps, killed=killed)))
+
+        def rows():
+            with sandbox.transaction() as connection:
+                return connection.execute(sa.text(ROWS)).all()
+
+        assert not findings(sandbox.client, played, rows)
+
+
+@seeds
+def test_threads_tasks_and_isolated_processes_of_a_worker_follow_the_rule(seed, store_url, broker_url, tmp_path):
+    dice, played = random.Random(seed), []
+    with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
+        fleet.db.execute(player.TABLE)
+        fleet.start("scheduler")
+        fleet.env |= {"ROTA_APP": "tests.handlers.player:app", "PYTHONPATH": str(Path(__file__).parents[2])}
+        fleet.start("worker", "--concurrency", "4")
+        for steps in [draw(dice) for _ in range(50)]:
+            for handler in (player.in_thread, player.in_task, player.in_process):
+                played.append((submit(client, handler, len(played), steps, tmp_path), steps, Model(steps)))
+        assert not findings(client, played, lambda: fleet.db.execute(ROWS).fetchall())
