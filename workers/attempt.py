@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rota.sched.base.storable import loads, loads_by_name
 from rota.sched.handlers.exceptions import NoRetry
@@ -20,6 +20,18 @@ if TYPE_CHECKING:
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.attempts import Begun, EndKind
     from rota.sched.model.policy import Policy
+    from rota.sched.store.transaction import Transaction
+
+T = TypeVar("T")
+
+
+class Block(Protocol):
+    """An open transaction of a handler. `HandlerTransaction` documents the methods."""
+
+    def run(self, txn: Transaction[T]) -> T: ...
+    def drive(self, txn: Transaction[Any]) -> Any: ...
+    def replace_checkpoint(self, text: str) -> None: ...
+    def check_inside(self) -> None: ...
 
 
 @dataclass(eq=False, slots=True)
@@ -62,7 +74,7 @@ class Attempt:
     error: the exception that has killed the run, until the store has its end.
     progress, checkpoint: JSON text.
     pending: the writes and jobs that commit with the run's completion.
-    joined: an open transaction has taken over pending writes.
+    block: the `ctx.transaction()` that is open.
     over: the handler has ended, so nothing more can become pending.
     returned: it has ended without an error.
     warned: the warnings that the attempt has logged.
@@ -93,7 +105,7 @@ class Attempt:
     checkpoint: str | None = None
     unknown_after: float = 3600.0
     pending: Pending = NOTHING
-    joined: bool = False
+    block: Block | None = None
     over: bool = False
     returned: bool = False
     warned: tuple[str, ...] = ()
@@ -120,9 +132,14 @@ class Attempt:
         return bool(self.handler.isolate) or self.run.blocked or self.run.losses >= LOSSES_LIMIT - 1
 
     @property
+    def lost(self) -> bool:
+        """Whether the worker knows that the run is no longer this attempt's."""
+        return (self.given_up or self.dropped or self.released) and not self.completed
+
+    @property
     def plain(self) -> bool:
         """Whether the attempt has nothing to store or report besides its end."""
-        used = self.completed or self.unsure or self.joined or self.superseded or self.dropped or self.result
+        used = self.completed or self.unsure or self.block or self.superseded or self.dropped or self.result
         return not used and self.pending is NOTHING and self.handler.limit is None
 
     @property

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import math
-import threading
 import time
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
@@ -25,8 +24,7 @@ from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers import call_handler, results, writes
 from rota.workers.handover import MOST_WRITES
-from rota.workers.judge_attempt import ONE_BLOCK, unsure
-from rota.workers.transaction import HandlerTransaction, check, superseded
+from rota.workers.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
@@ -48,9 +46,6 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 
-_RECORDING = threading.Lock()
-"""The threads of a handler take turns to add their writes."""
-
 
 class RunContext:
     """The context of an attempt. `rota.Context` documents its members."""
@@ -60,8 +55,6 @@ class RunContext:
         self._attempt = attempt
         self._pools = pools
         self._trust = trust
-        self._open: list[HandlerTransaction] = []
-        """The transaction that is open, if any."""
         self.handler = attempt.handler.name
         self.job_id = run.key.job_id
         self.is_catchup, self.missed = run.catchup, run.missed
@@ -113,9 +106,6 @@ class RunContext:
             self._record(writes.of_statement(statement, parameters, self._pools.write_engine.dialect))
 
     def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
-        if options.get("needs") is None:
-            self._record(writes.of_jobs([self._job(call, when, options)], {}))
-            return
         shared = graph({**self._attempt.pending.known})
         job = self._as_parent(shared.waiter, call, Once() if when is None else when, options)
         self._record(writes.of_jobs([job], shared.known))
@@ -152,38 +142,20 @@ class RunContext:
         return waiters.members(keeping_needs(self._pools.store), self.job_id, after)
 
     def _record(self, more: Pending) -> None:
-        attempt = self._attempt
-        if self._pools.forked:
-            raise Refused(f"a forked process cannot write for run {attempt.run.key}: pass the data to the handler")
-        with _RECORDING:
+        with TURN:
             self._check_in_time()
             if more:
-                attempt.pending = attempt.pending.add(more)
+                self._attempt.pending = self._attempt.pending.add(more)
         self._check_in_time()  # another thread may have taken the pending writes meanwhile
 
     def _check_in_time(self) -> None:
-        attempt = self._attempt
-        if attempt.completed:
-            raise Refused(
-                f"run {attempt.run.key} was already completed by ctx.transaction(), so this write cannot commit with it: "
-                "write before or inside the block"
-            )
-        if attempt.over:
-            raise Refused(
-                f"the handler of run {attempt.run.key} has ended, so this write cannot commit with it: "
-                "let the handler wait for its threads and tasks"
-            )
-        for each in self._open:
-            each.check_inside()
-
-    def _refuse_if_pending(self, what: str, remedy: str) -> None:
-        if self._attempt.pending.writes and not self._open:
-            raise Refused(f"{what} would be stored before the pending writes of run {self._attempt.run.key}: {remedy}")
+        refuse_if_over(self._attempt, self._pools)
+        if block := self._attempt.block:
+            block.check_inside()
 
     def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
         check_flags(raw=raw)
-        text = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
-        return HandlerTransaction(self._attempt, self._pools, self._open, raw=raw, checkpoint=text)
+        return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
         results.check(self._attempt.handler.returns, value)
@@ -214,9 +186,12 @@ class RunContext:
 
     def _submit(self, jobs: Sequence[NewJob], method: Literal["run", "arun"]) -> Work[list[JobRef]]:
         """Stores jobs: all or none in the open transaction, and otherwise batch by batch."""
-        self._refuse_if_pending("the job", "use ctx.follow, which stores it together with them, or submit it first")
-        via = next(iter(self._open), None) or self._pools
-        own, refs = via is self._pools, []
+        via, refs = self._attempt.block or self._pools, []
+        if (own := via is self._pools) and self._attempt.pending.writes:
+            raise Refused(
+                f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
+                "use ctx.follow, which stores it together with them, or submit it first"
+            )
         submits = [submit_jobs(self._pools.store, batch, own_transaction=own) for batch in in_batches(jobs)]
         atomic = own or (len(jobs) < 2 and not any(job.needs for job in jobs))
         for txn in map(all_or_none, submits) if atomic else [undone_if_refused(all_or_none(*submits))]:
@@ -225,10 +200,11 @@ class RunContext:
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
         """Makes a request raise Superseded if Rota has given up the attempt. What a handler does after its success still counts."""
-        attempt = self._attempt
+        if (attempt := self._attempt).lost:
+            raise superseded(attempt)
 
         def steps() -> Steps[T]:
-            holds = not attempt.given_up and (yield from self._pools.store.holds(attempt.run.key, attempt.run.fence))
+            holds = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
             if not (holds or attempt.returned or attempt.committing):
                 raise superseded(attempt)
             return (yield from txn.steps())
@@ -253,20 +229,15 @@ class RunContext:
         return None if self._attempt.checkpoint is None else json.loads(self._attempt.checkpoint)
 
     def _checkpoint(self, value: Any, run: Callable[..., Any]) -> Work[None]:
-        text = results.checkpoint(value)
-        self._refuse_if_pending("the checkpoint", "use ctx.transaction(checkpoint=...), which commits both")
-        if self._attempt.pending.jobs and not self._open:
+        attempt, text = self._attempt, results.checkpoint(value)
+        self._check_in_time()
+        if block := attempt.block:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
+            block.replace_checkpoint(text)
+        elif attempt.pending:
             raise Refused(
-                f"the next attempt of run {self._attempt.run.key} would continue at this checkpoint, without the jobs that wait for "
-                "its completion: call ctx.follow and ctx.add_members after the last checkpoint, or use ctx.submit"
+                f"the checkpoint would be stored before the pending writes and jobs of run {attempt.run.key}: commit writes with "
+                "ctx.transaction(checkpoint=...), and call ctx.follow and ctx.add_members after the last checkpoint"
             )
-        if self._attempt.completed:
-            raise Refused(f"run {self._attempt.run.key} was already completed, so it has no checkpoint: {ONE_BLOCK}")
-        if self._attempt.unsure:
-            raise unsure(self._attempt)
-        if not self._open:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
-            end = self._attempt.end("checkpoint", result=text, waits=True)
-            check(self._attempt, (yield run(self._pools.store.settle([end]))))
-        for each in self._open:
-            each.replace_checkpoint(text)
-        self._attempt.checkpoint = text
+        elif (yield run(self._pools.store.settle([attempt.end("checkpoint", result=text, waits=True)]))):
+            raise superseded(attempt)
+        attempt.checkpoint = text

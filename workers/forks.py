@@ -30,6 +30,14 @@ if hasattr(os, "register_at_fork"):  # the sandbox also runs on Windows
     os.register_at_fork(after_in_child=_count_fork)
 
 
+def free_in_forks() -> threading.Lock:
+    """A lock that no thread holds while the process forks. The fork would wait for it for ever."""
+    lock = threading.Lock()
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(before=lock.acquire, after_in_parent=lock.release, after_in_child=lock.release)
+    return lock
+
+
 @cache
 def separate_forks() -> None:
     """Gives each fork of this process the signal handling of a new Python process, and keeps it out of the event loop.

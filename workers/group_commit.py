@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import time
 from contextlib import ExitStack
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.errors import Unreachable
 from rota.sched.store.common.forbid_commit import drop_if_changed
@@ -26,10 +26,9 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Transaction
+    from rota.sched.store.user_writes import Write
     from rota.workers.attempt import Attempt
     from rota.workers.connection_pools import Pools
-    from rota.workers.handover import Pending
 
     Group = Sequence[tuple[Attempt, End]]
 
@@ -53,44 +52,37 @@ class Failure(NamedTuple):
     away: bool = False
 
 
-@dataclass
-class _Shared:
-    """The transaction of a group, as `hand_over` uses it. `ends` has the run of each write."""
-
-    store: Store
-    connection: sa.Connection
-    patience: Patience
-    ends: Sequence[End] = ()
-
-    def settle(self, ends: Sequence[End]) -> dict[RunKey, Standing]:
-        return self.store.complete(self.connection, ends, self.patience)
-
-    def execute(self, runs: Sequence[tuple[End, Pending]]) -> None:
-        self.ends = [end for end, pending in runs for _ in pending.writes]
-        self.store.execute_writes(self.connection, [write for _, pending in runs for write in pending.writes])
-
-    def drive(self, txn: Transaction[Any]) -> Any:
-        return self.store.drive(self.connection, txn)
-
-
 def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, Standing] | Failure:
     """Commits a group. Returns the runs whose end the store has rejected, with their current state."""
     store, runs = pools.store, [(end, attempt.pending) for attempt, end in group]
     try:
         with pools.write_engine.connect() as connection, ExitStack() as afterwards:
             afterwards.callback(drop_if_changed, connection)
+            settle = partial(store.complete, connection, patience=patience)
+            execute, drive = partial(_execute, store, connection), partial(store.drive, connection)
             connection.begin()
             with store.seal(connection):
-                refused = run_now(hand_over(store, via := _Shared(store, connection, patience), runs))
+                refused = run_now(hand_over(store, runs, settle, execute, drive))
             connection.commit()
     except WriteFailed as failed:
-        suspect = None if failed.position is None else [end for _, end in group].index(via.ends[failed.position])
-        return _failure(store, failed.__cause__ or failed)._replace(suspect=suspect, away=False)
+        return _failure(store, failed.__cause__ or failed)._replace(suspect=failed.position, away=False)
     except BaseException as error:  # noqa: BLE001 - SQLAlchemy calls functions of the user, which may raise anything
         return _failure(store, error)
     finally:
         pools.used = time.monotonic()
     return refused
+
+
+def _execute(store: Store, connection: sa.Connection, runs: list[list[Write]]) -> None:
+    """Executes the writes of each run. The position of a WriteFailed is that of its run."""
+    reset = store.between_runs(connection) if len(runs) > 1 else []
+    runs = [writes and writes + reset for writes in runs]
+    try:
+        store.execute_writes(connection, [write for writes in runs for write in writes])
+    except WriteFailed as failed:
+        if failed.position is not None:
+            failed.position = [n for n, writes in enumerate(runs) for _ in writes][failed.position]
+        raise
 
 
 def _failure(store: Store, error: BaseException) -> Failure:
@@ -99,10 +91,8 @@ def _failure(store: Store, error: BaseException) -> Failure:
     try:
         with store.outages():
             raise error  # noqa: TRY301 - `outages` examines it
-    except Unreachable as outage:
-        return Failure(outage, away=True)
-    except BaseException:  # noqa: BLE001 - it is `error`
-        return Failure(error)
+    except BaseException as examined:  # noqa: BLE001 - it is `error`, or the outage
+        return Failure(examined, away=isinstance(examined, Unreachable))
 
 
 def lock_seconds(waited: float) -> float:
@@ -117,23 +107,17 @@ def end_alone(pools: Pools, attempt: Attempt, end: End, random: float) -> End:
     """
     if end.kind != "succeeded" or not attempt.pending:
         return end
-    attempt.kept = True
-    attempt.error = _commit_alone(pools, attempt, end._replace(waits=True))
-    if attempt.error is not None:
-        return judge(attempt, None, attempt.error, random, time.monotonic() - attempt.began)
-    attempt.completed = True
-    return end._replace(kind="completed")
-
-
-def _commit_alone(pools: Pools, attempt: Attempt, end: End) -> BaseException | None:
-    began, in_doubt = time.monotonic(), False
+    attempt.kept, end, began, in_doubt = True, end._replace(waits=True), time.monotonic(), False
     while True:
         waited, attempt.committing = time.monotonic() - began, True
         outcome = commit(pools, [(attempt, end)], Patience(lock_seconds(waited), WAIT_SECONDS))
         if not isinstance(outcome, Failure):
-            attempt.committing = not outcome or (in_doubt and outcome[end.key].state is None)
-            return None if attempt.committing else superseded(attempt)
+            if not outcome or (in_doubt and outcome[end.key].state is None):
+                attempt.completed = True
+                return end._replace(kind="completed")
+            outcome, in_doubt = Failure(superseded(attempt)), False
         attempt.committing = in_doubt = in_doubt or outcome.away
         if not (outcome.contended or outcome.away) or waited > WAIT_SECONDS:
-            return outcome.error
+            attempt.error = outcome.error
+            return judge(attempt, None, outcome.error, random, time.monotonic() - attempt.began)
         time.sleep(lock_seconds(waited) / 4)

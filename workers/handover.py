@@ -6,14 +6,14 @@ A group of runs, `ctx.transaction()`, Django's `atomic()`, an isolated process a
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
 from rota.sched.client.plans import all_or_none
 from rota.sched.store.common.submit_needs import submit_jobs
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
@@ -31,14 +31,13 @@ MOST_WRITES, MOST_BYTES = 1000, 1_000_000
 class Pending:
     """What a run has recorded, and no commit has taken yet.
 
-    size: in bytes. `job_size` is the part of the jobs.
+    size: in bytes, with the arguments of the jobs.
     known: the job of each `Submission` among them, so that all calls of a run form one graph.
     """
 
     writes: list[Write] = field(default_factory=list)
     jobs: list[NewJob] = field(default_factory=list)
     size: int = 0
-    job_size: int = 0
     known: Known = field(default_factory=dict)
 
     def __len__(self) -> int:
@@ -52,13 +51,8 @@ class Pending:
         self.writes += more.writes
         self.jobs += more.jobs
         self.size += more.size
-        self.job_size += more.job_size
         self.known |= more.known
         return self
-
-    def only_jobs(self) -> Pending:
-        """A copy without the writes."""
-        return Pending([], [*self.jobs], self.job_size, self.job_size, {**self.known}) if self.jobs else NOTHING
 
 
 NOTHING = Pending()
@@ -72,28 +66,24 @@ def check_limits(number: int, size: int) -> None:
         raise UsageError(f"the run would have {what}: write and submit in ctx.transaction(), which has no limit")
 
 
-class Via(Protocol):
-    """A connection with an open transaction. On an asyncio connection, each method returns an awaitable."""
-
-    def settle(self, ends: Sequence[End]) -> Any:
-        """Completes runs, or stores their checkpoints, under their fences. Returns those that the store has rejected."""
-
-    def execute(self, runs: Sequence[tuple[End, Pending]]) -> Any:
-        """Executes the writes of these runs, in order."""
-
-    def drive(self, txn: Transaction[Any]) -> Any:
-        """Runs statements of the store."""
-
-
-def hand_over(store: Store, via: Via, runs: Sequence[tuple[End, Pending]]) -> Work[dict[RunKey, Standing]]:
+def hand_over(
+    store: Store,
+    runs: Sequence[tuple[End, Pending]],
+    settle: Callable[[list[End]], Any],
+    execute: Callable[[list[list[Write]]], Any],
+    drive: Callable[[Transaction[Any]], Any],
+) -> Work[dict[RunKey, Standing]]:
     """The statements before a commit. Returns the runs whose fence was not valid, of which nothing is stored.
 
     Jobs come last, and only with a completion. So a job can pass its own key to its successor.
+
+    The functions use the open transaction, and may return awaitables. `settle` completes runs or stores their checkpoints,
+    `execute` gets the writes of each run, and `drive` runs statements of the store.
     """
-    refused: dict[RunKey, Standing] = yield via.settle([end for end, _ in runs])
-    accepted = [(end, pending) for end, pending in runs if end.key not in refused]
-    if any(pending.writes for _, pending in accepted):
-        yield via.execute(accepted)
-    if jobs := [job for end, pending in accepted if end.kind == "succeeded" for job in pending.jobs]:
-        yield via.drive(all_or_none(submit_jobs(store, jobs, own_transaction=False)))
+    refused: dict[RunKey, Standing] = yield settle([end for end, _ in runs])
+    runs = [(end, NOTHING if end.key in refused else pending) for end, pending in runs]
+    if any(writes := [pending.writes for _, pending in runs]):
+        yield execute(writes)
+    if jobs := [job for end, pending in runs if end.kind == "succeeded" for job in pending.jobs]:
+        yield drive(all_or_none(submit_jobs(store, jobs, own_transaction=False)))
     return refused

@@ -36,7 +36,7 @@ _SUSPECT = 2
 _SHORTEST_PAUSE = 0.001
 """A pause of 0 would mean a breaker in `End.hold`."""
 _STILL_OPEN = (
-    "the handler has returned while a ctx.transaction() with its pending writes was still open: "
+    "the handler has returned while a ctx.transaction() was still open: "
     "leave the block first, also in generators, threads and tasks"
 )
 _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
@@ -53,7 +53,7 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     """
     if attempt.completed:
         return _after_commit(attempt, value, error)
-    if error is None and not (attempt.unsure or attempt.joined):
+    if error is None and not (attempt.unsure or attempt.block):
         return success(attempt, value)
     if error is None:
         error = unsure(attempt) if attempt.unsure else Refused(_STILL_OPEN)
@@ -144,11 +144,13 @@ def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> 
         why = f"its handler ended with {_name(error)} after its transaction had committed"
         return attempt.end("completed", results.never_returned(attempt.handler.returns, why), error=entry)
     end = success(attempt, value)
-    return end._replace(kind="completed", result=end.result or results.no_result(attempt.handler.returns), error=entry)
+    return end._replace(kind="completed", result=end.result or NO_RESULT, error=entry)
 
 
 def after_lost_commit(attempt: Attempt, end: End) -> End:
     """Returns the end that settles the result, if the handler's transaction has completed the run without an answer."""
+    if attempt.kept:
+        return attempt.end("completed")
     if end.kind == "succeeded":
         return end._replace(kind="completed", result=end.result or NO_RESULT)
     why = "its handler did not return, because the answer to its commit was lost"

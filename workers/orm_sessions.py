@@ -65,11 +65,6 @@ class Sessions:
         _OPEN[connection] = self
         _AROUND.set(connection)
 
-    @property
-    def any(self) -> bool:
-        """Whether the handler has used a session in the block."""
-        return bool(self._rolls_back or self._work)
-
     def commit(self) -> None:
         """Writes what the sessions have not committed. Raises Refused if a write may have been lost."""
         for session in reversed([*self._work]):

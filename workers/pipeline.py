@@ -413,13 +413,12 @@ class Pipeline:
         if standing.fence == end.fence:
             self._end(attempt, attempt.end("cancelled", "cancelled while it ran", error=end.error))
             return
-        if standing.state is None and attempt.committing and not attempt.kept:
+        if standing.state is None and attempt.committing:
             self._end(attempt, after_lost_commit(attempt, end))
             return
         self._free_slots([attempt])
-        if standing.state is None and (attempt.sent or attempt.committing):
-            # An earlier try, or the handler's own commit, has ended the run, but the answer was lost.
-            self.stats.ended("succeeded" if attempt.committing else end.kind)
+        if standing.state is None and attempt.sent:  # an earlier try has ended the run, but the answer was lost
+            self.stats.ended(end.kind)
         else:
             self._count_refused(attempt, end)
         self._explain(attempt.delivered, standing)

@@ -37,7 +37,7 @@ def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
     if value is None:
         return None, None
     if value is NOT_RETURNED:
-        return no_result(returns), None
+        return None if returns.nothing else NO_RESULT, None
     try:
         text = _text(returns, value)
     except Exception as error:  # noqa: BLE001 - the validators and serializers of a user's class may raise anything
@@ -50,11 +50,6 @@ def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
     if (cleaned := clean_json(text)) != text:
         return for_jsonb(cleaned), f"the result was changed, because it contains {_UNSTORABLE}: encode such text"
     return None if text == NO_RESULT else for_jsonb(text), None
-
-
-def no_result(returns: Returns) -> str | None:
-    """The mark for a result that may follow the commit. A handler with `-> None` needs none, which saves an update of history."""
-    return None if returns.nothing else NO_RESULT
 
 
 def never_returned(returns: Returns, why: str) -> str | None:

@@ -37,14 +37,11 @@ class Guard:
         self._sessions = Sessions(connection)
         _GUARDS[connection] = self
 
-    @property
-    def has_sessions(self) -> bool:
-        return self._sessions.any
-
     def flush(self) -> None:
         """Writes what the handler's sessions still hold. Raises Refused if the transaction cannot commit any more."""
         self.refuse_if_ended()
         self._sessions.commit()
+        self.refuse_if_ended()
 
     def before_submit(self) -> None:
         self.refuse_if_ended()

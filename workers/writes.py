@@ -33,8 +33,7 @@ _BY_HAND = "put the values into .values(...) and .where(...), or use a session i
 
 
 def of_jobs(jobs: list[NewJob], known: Known) -> Pending:
-    size = sum(_size(each.args) for job in jobs for each in job.family)
-    return Pending([], jobs, size, size, known)
+    return Pending([], jobs, sum(_size(each.args) for job in jobs for each in job.family), known)
 
 
 def of_text(text: str, parameters: object, dialect: str) -> Pending:
@@ -60,9 +59,7 @@ def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pen
         given = {known.attributes.get(name, name): value for name, value in row.items()}
         changing = {name: value for name, value in known.values.items() if type(value) not in _FIXED}
         values, own = {name: _copy(value, name) for name, value in {**changing, **given}.items()}, statement
-        if (
-            changing and known.attributes
-        ):  # for a bulk insert, parameters are attributes, and replace nothing in the statement
+        if changing and known.attributes:  # the parameters of a bulk insert replace nothing in the statement
             own = _with_values(statement, {name: values.pop(name) for name in changing if name not in given})
         found.writes.append(Write(own, values, variables, known.repeatable, bool(known.attributes)))
         found.size += sum(map(_size, {**known.values, **values}.values())) + (0 if found.size else len(known.text))

@@ -199,7 +199,7 @@ def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: b
     if run.get("result") is not None:
         yield f"  result {brief(run['result'])}"
     if run.get("late_result"):
-        yield f"  result {run['late_result']}: the transaction has committed, but the handler's result has not followed"
+        yield f"  result {run['late_result']}: the transaction has committed, but the handler's end has not followed"
     if run["losses"]:
         yield f"  {count_text(run['losses'], 'worker was', 'workers were')} lost while running it"
     yield from more

@@ -8,6 +8,7 @@ from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client import plans
 from rota.sched.client.targets import naming
+from rota.sched.model.results import is_spoiled
 from rota.sched.store.optional import NO_EARLY_RETRIES
 
 if TYPE_CHECKING:
@@ -42,6 +43,8 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
     if view.runs:
         return f"it is {view.state}, and `rota explain {name}` says more"
     if view.dead:
+        if is_spoiled(view.dead[0].get("errors")):
+            return f"it is dead, and `rota explain {name}` says more"
         return f"it is dead, and `rota redrive {name}` runs it again"
     if view.job and not (of_run and view.history):
         job = short(view.id)

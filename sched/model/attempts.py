@@ -90,6 +90,9 @@ class Begins(NamedTuple):
 NO_RESULT = "null"
 """The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
 
+GOES_ON = ""
+"""The reason of such a run, until the handler ends. It can still fail, so `wait` and the jobs that need it wait for that end."""
+
 SPOILED = "after_commit"
 """The key in an error that came after the run's completion had committed."""
 
@@ -114,7 +117,7 @@ class End(NamedTuple):
     checkpoint: the attempt continues. `result` is for later attempts.
     progress: the attempt continues. `result` is for people.
     completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
-        It replaces NO_RESULT. If its own `result` is NO_RESULT, the handler has returned None. With `spoiled`, the run is dead.
+        It replaces NO_RESULT and GOES_ON. If its own `result` is NO_RESULT, the handler has returned None. With `spoiled`, the run is dead.
     pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
 
     With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.

@@ -222,9 +222,8 @@ class Run(NamedTuple):
         run = self._replace(errors=with_error(self.errors, end.error, now))
         if end.kind == "succeeded" or end.kind == "dead" or end.kind == "cancelled":  # noqa: PLR1714 - narrows the type
             reason = self.cancel_reason or end.reason if end.kind == "cancelled" else end.reason
-            return run.ended(end.kind, reason or ("failed" if end.kind == "dead" else None), now)._replace(
-                result=end.result
-            )
+            reason = reason or "failed" if end.kind == "dead" else reason
+            return run.ended(end.kind, reason, now)._replace(result=end.result)
         if self.cancel_requested:
             return None
         again = shifted(now, end.seconds)

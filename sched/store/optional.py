@@ -206,6 +206,10 @@ class SqlConnections(Protocol):
         settle: Transaction[dict[RunKey, Standing]] = cast("Any", self).settle(ends)
         return self.drive(connection, settle)
 
+    def between_runs(self, connection: sa.Connection) -> list[Write]:
+        """The statements that undo what the writes of one run in a group have done to the session."""
+        return []
+
     def execute_writes(self, connection: sa.Connection, writes: Sequence[Write]) -> None:
         """Executes the statements of `ctx.write` in order. Raises WriteFailed."""
         execute_each(connection, writes)

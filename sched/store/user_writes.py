@@ -69,6 +69,12 @@ def _in_session(connection: sa.Connection, statement: Any, values: Any) -> None:
         session.commit()
 
 
+def execute_in_order(connection: sa.Connection, writes: Sequence[Write]) -> None:
+    """Executes the writes of one run. Raises SQLAlchemy's errors."""
+    for write in writes:
+        execute(connection, write)
+
+
 def execute_each(connection: sa.Connection, writes: Sequence[Write], first: int = 0) -> None:
     """Executes writes in order. Raises WriteFailed, whose position counts from `first`."""
     for position, write in enumerate(writes, first):

@@ -54,8 +54,8 @@ COLUMNS: dict[RowKind, str] = {
 }
 """The keys of the rows of each kind, in order. `overdue` has the fields of an `Expected`, or is None.
 
-`late_result` is None, unless a handler's transaction has completed the run and the handler's result has not followed. It is then
-`pending` while the worker can still store the result, and `lost` afterwards.
+`late_result` is None, unless a handler's transaction has completed the run and the handler's end has not followed. It is then
+`pending` while the worker can still store that end. Afterwards it is `lost`, if a result was due.
 """
 
 

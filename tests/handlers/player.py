@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, suppress
 from contextvars import copy_context
@@ -27,11 +29,20 @@ def mark(program: int, n: int) -> None: ...
 
 
 class Player:
-    def __init__(self, ctx, program, folder, *, awaited):
+    rejected = sa.exc.IntegrityError
+
+    def __init__(self, ctx, program, folder, *, awaited=False, exits=False):
+        self.exits = exits
         self.ctx, self.program, self.awaited, self.outside = ctx, program, awaited, copy_context()
         with Path(folder, str(program)).open("a") as tries:
             tries.write(".")
             self.number = tries.tell()
+
+    def transaction(self, **options):
+        return self.ctx.transaction(**options)
+
+    def sql(self, connection, values):
+        return connection.execute(sa.text(INSERT), values)
 
     async def run(self, steps, connection=None):
         for kind, *more in steps:
@@ -40,7 +51,7 @@ class Player:
             elif kind == "aside":
                 await self.aside(more)
             elif kind == "sql":
-                done = connection.execute(sa.text(INSERT), {"program": self.program, "n": more[0]})
+                done = self.sql(connection, {"program": self.program, "n": more[0]})
                 await done if self.awaited else None
             elif kind == "submit":
                 call = mark.call(self.program, *more)
@@ -54,6 +65,11 @@ class Player:
             ctx.write(FORMS[n % 3], {"program": self.program, "n": n if kind == "write" else None})
         elif kind == "follow":
             ctx.follow(call, LATER)
+        elif kind == "member":
+            ctx.add_members([Submission(call, LATER)])
+        elif kind == "exit":
+            if self.exits and n == self.number:
+                os.kill(os.getpid(), signal.SIGKILL)
         elif kind == "again":
             ctx.follow(call, LATER, key=f"program {self.program}", on_conflict="keep")
         elif kind == "shared":
@@ -66,8 +82,8 @@ class Player:
     async def block(self, portion, steps, catches):
         if portion and portion <= (self.ctx.last_checkpoint or 0):
             return
-        block = self.ctx.transaction(**({"checkpoint": portion} if portion else {}))
-        with suppress(*(KeyError, Refused, sa.exc.IntegrityError) * catches):
+        block = self.transaction(**({"checkpoint": portion} if portion else {}))
+        with suppress(*(KeyError, Refused, self.rejected) * catches):
             async with AsyncExitStack() as stack:
                 connection = await stack.enter_async_context(block) if self.awaited else stack.enter_context(block)
                 await self.run(steps, connection)
@@ -90,16 +106,16 @@ def finish(coroutine):
 
 @app.handler(retry=RETRY)
 def in_thread(ctx: Context, program: int, steps: list, folder: str) -> int:
-    finish(Player(ctx, program, folder, awaited=False).run(steps))
+    finish(Player(ctx, program, folder).run(steps))
     return program
 
 
 @app.handler(retry=RETRY)
-async def in_task(ctx: Context, program: int, steps: list, folder: str) -> int:
+async def in_task(ctx: Context, program: int, steps: list, folder: str) -> None:
     await Player(ctx, program, folder, awaited=True).run(steps)
-    return program
 
 
 @app.handler(retry=RETRY, isolate="process")
 def in_process(ctx: Context, program: int, steps: list, folder: str) -> int:
-    return in_thread(ctx, program, steps, folder)
+    finish(Player(ctx, program, folder, exits=True).run(steps))
+    return program

@@ -13,11 +13,13 @@ OUTSIDE = {
     "write": 6,
     "follow": 3,
     "submit": 2,
+    "member": 1,
     "shared": 1,
     "again": 1,
     "bad": 0.4,
     "raise": 1.5,
     "snooze": 0.5,
+    "exit": 0.05,
     "block": 5,
 }
 INSIDE = OUTSIDE | {"sql": 5, "aside": 2, "block": 0.2}
@@ -28,7 +30,7 @@ def draw(dice):
 
     def step(kinds):
         (kind,) = dice.choices([*kinds], kinds.values())
-        if kind in {"raise", "snooze"}:
+        if kind in {"raise", "snooze", "exit"}:
             return [kind, dice.choice([1, 1, 2])]  # in this try
         if kind == "aside":
             return [kind, step({"write": 1, "follow": 1, "submit": 2})]
@@ -48,10 +50,18 @@ class SnoozedError(Exception):
     pass
 
 
-class Model:
-    """The `outcome`, `rows` and `jobs` of a handler. With `killed`, the first try loses its worker before its end is stored."""
+class ExitedError(Exception):
+    pass
 
-    def __init__(self, steps, *, killed=False):
+
+class Model:
+    """The `outcome`, `rows` and `jobs` of a handler. With `killed`, the first try loses its worker before its end is stored.
+
+    With `exits`, the handler has a process of its own, which the step `exit` kills.
+    """
+
+    def __init__(self, steps, *, killed=False, exits=False):
+        self.exits = exits
         self.rows, self.jobs, self.checkpoint, self.completed, failures = Counter(), Counter(), 0, False, 0
         for self.number in count(1):
             self.writes, self.follows, self.submits = [], [], None
@@ -61,9 +71,9 @@ class Model:
                 if not (self.completed or lost):
                     self.commit(None)
                 failed = False
-            except (FailedError, SnoozedError) as error:
+            except (FailedError, SnoozedError, ExitedError) as error:
                 failed = not lost
-                failures += failed and isinstance(error, FailedError)
+                failures += failed and not isinstance(error, SnoozedError)
             if self.completed or failures == ATTEMPTS:
                 self.outcome = "dead" if failed else "succeeded"
                 return
@@ -75,6 +85,9 @@ class Model:
             elif kind in {"raise", "snooze"}:
                 if more == [self.number]:
                     raise FailedError if kind == "raise" else SnoozedError
+            elif kind == "exit":
+                if self.exits and more == [self.number]:
+                    raise ExitedError
             elif kind == "submit":
                 self.submit(*more)
             elif kind != "aside":  # the calls of another thread or task are refused

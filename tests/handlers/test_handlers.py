@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from rota import Client, ResultLost, RunFailed
+from rota import Client, ResultLost, RunFailed, Submission
+from rota.sched.model.job import Call
 from rota.testing import Sandbox
 
 from tests.handlers import player
 from tests.handlers.programs import Model, draw
 from tests.integration.conftest import fleet_on
+from tests.integration.test_django_project import DJANGO, Till
 from tests.waiting import BOUND
 
 FIRST, ROUNDS = int(os.environ.get("ROTA_HANDLERS_SEED") or 0), int(os.environ.get("ROTA_HANDLERS_ROUNDS") or 1)
@@ -23,7 +25,10 @@ ROWS = "select program, n from entry"
 
 
 def submit(client, handler, n, steps, folder):
-    return client.submit(handler.call(n, steps, str(folder)), key=f"program {n}", on_conflict="keep")
+    """Returns the job's id. Another job needs it, so that it can add members."""
+    call = Call(handler, {"program": n, "steps": steps, "folder": str(folder)}, "player")
+    member = Submission(call, key=f"program {n}", on_conflict="keep")
+    return next(client.members(client.submit(player.mark.call(-1, 0), player.LATER, needs=[member]))).job_id
 
 
 def outcome(client, job):
@@ -56,7 +61,7 @@ def test_the_sandbox_follows_the_rule(seed, tmp_path):
             connection.execute(sa.text(player.TABLE))
         for n in range(60):
             steps, killed = draw(dice), n % 3 == 0
-            job = submit(sandbox.client, (player.in_thread, player.in_task)[n % 2], n, steps, tmp_path)
+            job = submit(sandbox.client, ("in_thread", "in_task")[n % 2], n, steps, tmp_path)
             if killed:
                 sandbox.kill_worker()
             sandbox.advance(1)
@@ -70,14 +75,16 @@ def test_the_sandbox_follows_the_rule(seed, tmp_path):
 
 
 @seeds
-def test_threads_tasks_and_isolated_processes_of_a_worker_follow_the_rule(seed, store_url, broker_url, tmp_path):
+def test_threads_tasks_isolated_processes_and_django_follow_the_rule(seed, store_url, broker_url, tmp_path):
     dice, played = random.Random(seed), []
     with fleet_on(store_url, broker_url, tmp_path) as fleet, Client.open(store_url) as client:
         fleet.db.execute(player.TABLE)
         fleet.start("scheduler")
-        fleet.env |= {"ROTA_APP": "tests.handlers.player:app", "PYTHONPATH": str(Path(__file__).parents[2])}
-        fleet.start("worker", "--concurrency", "4")
-        for steps in [draw(dice) for _ in range(50)]:
-            for handler in (player.in_thread, player.in_task, player.in_process):
-                played.append((submit(client, handler, len(played), steps, tmp_path), steps, Model(steps)))
+        fleet.program, fleet.env = (*DJANGO, "rota"), fleet.env | Till(tmp_path, store_url).env
+        fleet.env["PYTHONPATH"] += f"{os.pathsep}{Path(__file__).parents[2]}"
+        fleet.start("worker", "tests.handlers.django_player:app", "--concurrency", "4")
+        for steps in [draw(dice) for _ in range(40)]:
+            for handler in ("in_thread", "in_task", "in_process", "in_atomic"):
+                model = Model(steps, exits=handler == "in_process")
+                played.append((submit(client, handler, len(played), steps, tmp_path), steps, model))
         assert not findings(client, played, lambda: fleet.db.execute(ROWS).fetchall())

@@ -7,7 +7,7 @@ import os
 import signal
 import sqlite3
 import sys
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 import psycopg
@@ -185,16 +185,19 @@ def test_a_job_joins_a_plain_transaction_of_a_handler(till):
     assert [each["tenant"] for each in till.client.runs(history=True, arg={"text": "committed"})] == ["acme"]
 
 
+def test_an_attempt_that_was_given_up_submits_nothing_in_a_plain_transaction(till):
+    assert run(till, "given_up") == "refused"
+    assert till.entries() == []
+
+
 def test_each_step_commits_with_its_checkpoint(till):
     run(till, "in_steps")
     assert till.entries() == ["step 0", "step 1", "step 2"]
 
 
 def test_a_callback_that_fails_does_not_repeat_the_run(till):
-    with suppress(RunFailed):  # without a result to wait for, `wait` may see the completion first
+    with pytest.raises(RunFailed, match="after its transaction had completed it, with ZeroDivisionError"):
         run(till, "callback_fails")
-    (dead,) = until(lambda: list(till.client.dead()), "the death")
-    assert "after its transaction had completed it, with ZeroDivisionError" in dead["reason"]
     assert till.entries() == ["once"]
 
 

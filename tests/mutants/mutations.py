@@ -1182,7 +1182,7 @@ MUTATIONS = (
     Mutation(
         "success-after-lost-portion",
         13,
-        (Edit("workers/judge_attempt.py", "(attempt.unsure or attempt.joined):", "attempt.joined:"),),
+        (Edit("workers/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.block:"),),
         (LOST_PORTION,),
     ),
     # Committed checkpoints, and the values of writes.

@@ -54,6 +54,8 @@ async def test_a_run_that_fails_after_its_completion_is_dead_and_nothing_repeats
         assert [job["handler"] for job in client.jobs()].count("alert") == 1
         assert (len(list(client.dead())), worker.house.shown(ctx.job_id).history) == (1, [])
         assert f"rota discard {ctx.job_id[:18]}" in str(client.explain(ctx.idempotency_key))
+        with pytest.raises(Refused, match="rota explain"):
+            client.retry(ctx.idempotency_key)
         (why,) = client.redrive(ctx.idempotency_key).left.values()
         assert "has committed" in why
         assert len(client.discard(ctx.idempotency_key)) == 1
@@ -205,6 +207,23 @@ async def test_a_setting_of_one_group_does_not_reach_the_next(worker, place):
     second.write("insert into charge select 2, nullif(current_setting('app.cents', true), '')::int")
     await worker.commit([second])
     assert place.sql("select cents from charge order by id") == [7, None]
+
+
+@on(POSTGRES)
+async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limits(worker, place):
+    with worker.pools.write_engine.connect() as connection:
+        assert place.store.between_runs(connection) == [], "without functions of the user, it costs nothing"
+    place.sql("""create function choose() returns int language plpgsql as $$ begin
+        set local app.cents = 7; create temporary table mine (n int); set local lock_timeout = 0; return 7; end $$""")
+    seen = "insert into charge select :id, nullif(current_setting('app.cents', true), '')::int"
+    runs = worker.begin(3)
+    for n in (0, 2):
+        runs[n].write("insert into charge values (:id, choose())", {"id": 10 * n})
+        runs[n].write(seen, {"id": 10 * n + 1})
+    runs[1].write(seen, {"id": 10})
+    runs[1].write("insert into charge select 11, setting::int from pg_settings where name = 'lock_timeout'")
+    await worker.commit(runs)
+    assert (place.sql("select cents from charge order by id"), worker.groups) == ([7, 7, None, 50, 7, 7], [3])
 
 
 @on(POSTGRES)

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, nullcontext, suppress
 from contextvars import copy_context
 from itertools import product
+from operator import itemgetter
 
 import psycopg
 import pytest
@@ -636,13 +637,49 @@ def sets_later(ctx) -> None:
 
 
 @on_every_store
-@pytest.mark.parametrize(("function", "late"), [(send, None), (sets_later, "pending")])
-def test_only_a_handler_that_can_have_a_result_leaves_one_pending(handler, function, late):
-    """Otherwise each run would cost an update of history, and `wait` would fail if the worker died after the commit."""
-    handler.attempt.handler = function
-    handler.run(lambda _: None)
-    assert handler.place.house.shown(handler.ctx.job_id).history[0]["late_result"] == late
-    assert (judge(handler.attempt, None, None, 0.0).result is None) == (late is None)
+@pytest.mark.parametrize(
+    ("function", "result", "lost"), [(send, (), None), (sets_later, (), "lost"), (sets_later, (1,), None)]
+)
+def test_the_end_of_each_handler_is_pending_but_only_a_result_can_be_lost(handler, function, result, lost):
+    """`wait` has to see a failure after the block, and must not fail only because the worker has died after it."""
+    house = handler.place.house
+
+    def commit():
+        handler.ctx, handler.attempt = handler.begin()
+        handler.attempt.handler = function
+        handler.run(lambda _: [handler.ctx.result(each) for each in result])
+        return lambda job=handler.ctx.job_id: itemgetter("late_result", "reason")(house.shown(job).history[0])
+
+    crashes, returns = commit(), commit()
+    assert crashes() == returns() == ("pending", None)
+    house.run(house.store.settle([judge(handler.attempt, None, None, 0.0)]))
+    assert returns() == (None, None)
+    for member in handler.place.sql(f"select id from rota{'.' if house.store.dialect == 'postgresql' else '_'}member"):
+        house.run(house.store.leave(member))
+    assert crashes() == (lost, None)
+
+
+@on("sqlite")
+def test_a_handler_that_returns_inside_its_block_has_not_succeeded(handler):
+    with handler.ctx.transaction() as connection:
+        insert(connection, 1)
+        assert "still open" in judge(handler.attempt, None, None, 0.0).reason
+
+
+@on("sqlite")
+def test_no_block_opens_after_its_handler_has_ended(handler):
+    handler.attempt.over = True
+    with pytest.raises(Refused, match="has ended"):
+        handler.run(lambda connection: insert(connection, 1))
+
+
+@on("sqlite", MARIADB)
+def test_the_lost_connection_of_another_database_is_no_outage(handler):
+    def write(_):
+        raise sa.exc.OperationalError("select 1", None, OSError("gone"), connection_invalidated=True)
+
+    with pytest.raises(sa.exc.OperationalError):
+        handler.run(write)
 
 
 @on_every_store
@@ -735,6 +772,30 @@ def test_no_trace_of_a_block_reaches_the_next_run_whatever_its_spelling(handler,
             with pytest.raises(sa.exc.DataError) if fails else nullcontext():
                 handler.run(body, awaited=awaited)
         assert seen[0] == seen[1], change
+
+
+@on(MARIADB)
+@both_ways
+def test_mysql_resets_the_session_after_a_block_and_keeps_the_connection(handler, awaited):
+    handler.place.sql(
+        "create procedure if not exists choose() set @company = 'north', time_zone = '+05:00', sql_mode = ''"
+    )
+    read = """select @company, @@time_zone, @@sql_mode, is_free_lock(database()), database(), connection_id(),
+        @@character_set_results, @@collation_connection, @@autocommit"""
+    seen = []
+
+    def body(c):
+        seen.append((*c.execute(sa.text(read)).one(), c.get_isolation_level()))
+        for change in ("call choose()", "do get_lock(database(), 0)", "/* why not */ set names latin1"):
+            c.execute(sa.text(change))
+        if len(seen) == 2:
+            raise LookupError
+
+    for _ in range(3):
+        handler.ctx, handler.attempt = handler.begin()
+        with suppress(LookupError):
+            handler.run(body, awaited=awaited)
+    assert seen == [seen[0]] * 3
 
 
 @on(POSTGRES)

@@ -12,7 +12,7 @@ from rota.sched.base.ids import new_job_id
 from rota.sched.client.client import Client
 from rota.sched.client.plans import all_or_none
 from rota.sched.model.access import Right
-from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.attempts import GOES_ON, NO_RESULT, End
 from rota.sched.model.job import Call
 from rota.sched.model.needs import Edge
 from rota.sched.model.request import Submission, new_job
@@ -213,6 +213,18 @@ def test_the_last_step_reads_a_death_even_if_a_redrive_follows_its_start(batches
     assert batches.start() == ["last"]
     batches.client.redrive(batches.id_of("a"))
     assert [(each.state, each.reason) for each in batches.client.members(last)] == [("dead", "it failed")]
+
+
+def test_the_job_waits_for_the_end_of_a_handler_that_goes_on_after_its_commit(batches: Batches) -> None:
+    last = batches.submit("a", "b")
+    batches.start()
+    batches.end("a b", reason=GOES_ON)
+    batches.end("a", "completed")
+    assert batches.start() == []
+    batches.house.lose(batches.scheduler, batches.worker)
+    batches.worker = batches.house.join("worker")
+    assert batches.start() == ["last"]
+    assert [(each.state, each.reason) for each in batches.client.members(last)] == [("succeeded", None)] * 2
 
 
 def test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies(batches: Batches) -> None:

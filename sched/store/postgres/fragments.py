@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model import causes
-from rota.sched.model.attempts import SPOILED, Death
+from rota.sched.model.attempts import GOES_ON, NO_RESULT, SPOILED, Death
 from rota.sched.model.backfill import MARK
 from rota.sched.model.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
 from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
@@ -205,6 +205,8 @@ CANCEL_NOTE = "!cancel "
 NEEDS_NOTE = "!needs "
 """The prefix of a notification about new members. The ids of their waiters follow."""
 
+UNFINISHED = f"(h.result = '{NO_RESULT}' or h.reason = '{GOES_ON}')"
+"""SQL that is true for row `h` of history if a handler's transaction has written it, and the handler's end has not followed."""
 RESULT_MAY_COME = """(ended_at at time zone 'utc')::date = (clock_timestamp() at time zone 'utc')::date
         and (select m.state from rota.member m where m.id = owner) = 'live'"""
 """SQL that is true for a row of history to which its worker can still add the result. It does so only in the history of today."""

@@ -220,6 +220,13 @@ class PostgresStore(
         return refused
 
     @staticmethod
+    def between_runs(connection: sa.Connection) -> list[Write]:
+        """The statements that undo what the writes of one run in a group have done to the session."""
+        from rota.sched.store.postgres.connections import user_writes  # noqa: PLC0415 - as above
+
+        return user_writes.between_runs(connection)
+
+    @staticmethod
     def execute_writes(connection: sa.Connection, writes: Sequence[Write]) -> None:
         """Executes the statements of `ctx.write` in order. Raises WriteFailed."""
         from rota.sched.store.postgres.connections import user_writes  # noqa: PLC0415 - as above

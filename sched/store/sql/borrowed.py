@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, UsageError
+from rota.sched.store.common.lent import lent
 from rota.sched.store.common.wrong_connection import (
     other_database,
     warn_of_other_store,
     without_tables,
     wrong_connection,
 )
-from rota.sched.store.sql.bare_sqlite import wrapped
 from rota.sched.store.sql.link import drive, is_contention, translate
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
@@ -48,8 +48,8 @@ def run_on(connection: object, txn: Transaction[T], url: str) -> T:
     if error := other_database(connection, url):
         raise error
     if isinstance(connection, sqlite3.Connection):
-        with wrapped(connection) as lent:
-            return _step(lent, txn, url)
+        with lent(connection) as wrapped:
+            return _step(wrapped, txn, url)
     if not isinstance(connection, sa.Connection):
         wanted = "SQLAlchemy's Connection or Session, or a connection of sqlite3"
         raise wrong_connection(connection, wanted, url, awaited=False)

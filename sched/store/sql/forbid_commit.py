@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import sqlite3
 import uuid
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
@@ -20,7 +20,9 @@ _WRONG_STATE = 1399
 """MySQL's error for a statement that an XA transaction does not allow."""
 _NOT_SUPPORTED = 1235
 """The error of a Galera cluster, which has no XA transactions."""
-_CHANGES_SESSION = re.compile(r"\s*(set\s+(?!transaction\b|statement\b)|use\b|create\s+temporary\b)", re.IGNORECASE)
+_RESET_CONNECTION = 0x1F
+_KEEP_XA = "xa_detach_on_prepare = off"
+"""Without it, MySQL refuses temporary tables in an XA transaction."""
 _SET_TRANSACTION = re.compile(r"\s*set\s+(session\s+)?transaction\b", re.IGNORECASE)
 
 
@@ -28,7 +30,7 @@ def seal(connection: sa.Connection) -> AbstractContextManager[None]:
     """Makes sure that the handler cannot end the transaction."""
     if connection.dialect.name == "sqlite":
         return _authorizer(connection)
-    return _xa(connection) if connection.dialect.name in {"mysql", "mariadb"} else nullcontext()
+    return _in_own_session(connection) if connection.dialect.name in {"mysql", "mariadb"} else nullcontext()
 
 
 @contextmanager
@@ -75,16 +77,54 @@ def _open(connection: sa.Connection) -> bool:
 
 
 @contextmanager
-def _xa(connection: sa.Connection) -> Iterator[None]:
+def _in_own_session(connection: sa.Connection) -> Iterator[None]:
+    """Resets the session after the transaction, whatever has run in it. Otherwise no other run gets the connection."""
+    connection.info[CHANGED] = True
+    if _RESET_CONNECTION not in connection.info:
+        connection.info[_RESET_CONNECTION] = _set_up(connection)
+    with ExitStack() as stack:
+        if _start(connection, name := f"'rota-{uuid.uuid4().hex}'"):
+            stack.callback(_reset, connection)
+            stack.enter_context(_xa(connection, name))
+        yield
+
+
+def _set_up(connection: sa.Connection) -> list[str]:
+    """The statements that give a session what its driver and SQLAlchemy have set when they connected."""
+    driver: Any = connection.connection.driver_connection
+    dialect: Any = connection.dialect
+    *names, database = connection.exec_driver_sql(
+        "select @@character_set_client, @@collation_connection, @@sql_mode, database()"
+    ).one()
+    settings = "set names {} collate {}, sql_mode = '{}', autocommit = 0".format(*names)
+    if not dialect.is_mariadb and dialect.server_version_info >= (8, 0, 29):
+        connection.exec_driver_sql(f"set {_KEEP_XA}")
+        settings += f", {_KEEP_XA}"
+    use, own = f"use {dialect.identifier_preparer.quote_identifier(database)}", getattr(driver, "init_command", None)
+    return [use, *filter(None, [own]), settings, "set session transaction isolation level read committed"]
+
+
+def _reset(connection: sa.Connection) -> None:
+    """Sends COM_RESET_CONNECTION, for which no driver has a public method."""
+    if connection.invalidated or connection.closed or connection.dialect.driver not in {"pymysql", "aiomysql"}:
+        return
+    driver: Any = connection.connection.driver_connection
+    with suppress(Exception):  # the transaction has ended, and the pool drops the connection
+        with_driver(connection, lambda _: driver._execute_command(_RESET_CONNECTION, b""))  # noqa: SLF001
+        with_driver(connection, lambda _: driver._read_ok_packet())  # noqa: SLF001
+        with closing(connection.connection.cursor()) as cursor:
+            for statement in connection.info[_RESET_CONNECTION]:
+                cursor.execute(statement)
+        connection.info[CHANGED] = False
+
+
+@contextmanager
+def _xa(connection: sa.Connection, name: str) -> Iterator[None]:
     """In an XA transaction, the server refuses COMMIT, ROLLBACK and all statements that commit implicitly, also in procedures.
 
     If a deadlock rolls it back, it cannot commit, even if the handler ignores the error. It commits in one phase, and is never prepared.
     """
-    name = f"'rota-{uuid.uuid4().hex}'"
-    if not _start(connection, name):
-        yield
-        return
-    _watch_settings(connection, name)
+    _allow_isolation_level(connection, name)
     try:
         yield
     except BaseException as error:
@@ -101,10 +141,6 @@ def _xa(connection: sa.Connection) -> Iterator[None]:
 
 def _start(connection: sa.Connection, name: str) -> bool:
     """Starts an XA transaction. Returns False if the server has none."""
-    dialect: Any = connection.dialect
-    if not dialect.is_mariadb and dialect.server_version_info >= (8, 0, 29) and "xa" not in connection.info:
-        connection.exec_driver_sql("set session xa_detach_on_prepare = off")  # or temporary tables would be refused
-        connection.info["xa"] = True
     try:
         connection.exec_driver_sql(f"xa start {name}")
     except exc.DBAPIError as error:
@@ -114,16 +150,11 @@ def _start(connection: sa.Connection, name: str) -> bool:
     return True
 
 
-def _watch_settings(connection: sa.Connection, name: str) -> None:
-    """No other run gets a connection whose session the handler has changed.
-
-    If the handler's first statement chooses an isolation level, the transaction has to start again after it.
-    """
+def _allow_isolation_level(connection: sa.Connection, name: str) -> None:
+    """If the handler's first statement chooses an isolation level, the transaction has to start again after it."""
     first = [True]
 
     def before(_: sa.Connection, cursor: Any, statement: str, parameters: Any, *__: object) -> tuple[str, Any]:
-        if _CHANGES_SESSION.match(statement):
-            connection.info[CHANGED] = True
         if first and first.pop() and _SET_TRANSACTION.match(statement):
             for each in (f"xa end {name}", f"xa rollback {name}", statement):
                 cursor.execute(each)

@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.attempts import NO_RESULT
+from rota.sched.model.attempts import GOES_ON, NO_RESULT
 from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge, is_waiting
 from rota.sched.model.run import seconds_between, shifted
 from rota.sched.model.states import STATES, is_admitted
@@ -162,7 +162,7 @@ class Edges(Base):
             missing = ["scheduled" if edge.state else UNKNOWN, None, None, None]
             outcome, reason, result, worker = found.get(edge.member, missing)
             if edge._replace(state=outcome if outcome in _NOT_ENDED else None).ended:
-                if result == NO_RESULT and worker == "live":
+                if (result == NO_RESULT or reason == GOES_ON) and worker == "live":
                     continue
                 notes.append({**_key(edge), "outcome": outcome, "reason": reason, "result": result})
                 if outcome != "succeeded" and not edge.regardless:

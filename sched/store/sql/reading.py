@@ -13,7 +13,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.version import __version__
-from rota.sched.model.attempts import NO_RESULT
+from rota.sched.model.attempts import GOES_ON, NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.run import seconds_between, shifted
@@ -292,7 +292,8 @@ def _ended(c: Any) -> sa.ColumnElement[bool]:
 def _late_result(c: Any) -> sa.Label[Any]:
     """The column `late_result` of ended runs with the columns `c`."""
     worker = sa.select(t.member.c.state).where(t.member.c.id == c.owner).scalar_subquery()
-    return sa.case((c.result == NO_RESULT, sa.case((worker == "live", "pending"), else_="lost"))).label("late_result")
+    due = c.result == NO_RESULT
+    return sa.case(((due | (c.reason == GOES_ON)) & (worker == "live"), "pending"), (due, "lost")).label("late_result")
 
 
 def _mapping(row: Any) -> Row:
@@ -303,6 +304,8 @@ def _mapping(row: Any) -> Row:
 def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None) -> Row:
     """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
     stored = _mapping(row)
+    if stored.get("reason") == GOES_ON:
+        stored["reason"] = None
     more: Row = {
         "queue_paused": queue_paused,
         "overdue": (overdue or {}).get(stored.get("id", "")),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -289,12 +289,8 @@ class SqlStore(
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
         """Settles the ends of a group, and limits how long its writes wait for a row, or for a table in MariaDB and MySQL."""
         if self.dialect in MYSQL:  # they count in whole seconds
-            with closing(
-                connection.connection.cursor()
-            ) as cursor:  # for SQL text, the seal would discard the connection
-                cursor.execute(
-                    "set innodb_lock_wait_timeout = %s, lock_wait_timeout = %s", [math.ceil(patience.lock)] * 2
-                )
+            limits = "set innodb_lock_wait_timeout = %s, lock_wait_timeout = %s"
+            connection.exec_driver_sql(limits, (math.ceil(patience.lock),) * 2)
         return self.drive(connection, self.settle(ends))
 
     @staticmethod
@@ -308,14 +304,14 @@ class SqlStore(
         connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
     ) -> Iterator[None]:
         """Raises Unreachable if an error in the block was caused by an outage of the store."""
-        del connection
+        lost = connection is not None and connection.invalidated  # or `error` comes from another database
         try:
             yield
         except exc.DBAPIError as raised:
             if is_outage(raised):
                 raise translate(raised) from raised
             raise
-        if isinstance(error, exc.DBAPIError) and is_outage(error):
+        if lost and isinstance(error, exc.DBAPIError) and is_outage(error):
             raise translate(error) from error
 
     # The schema.

@@ -5,10 +5,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
+from unittest import mock
 
 from asgiref.sync import sync_to_async
 from django.db import IntegrityError, connection, transaction
-from rota import Retry
+from rota import Retry, Superseded
 from rota.contrib.django import atomic
 
 from django_till.app import app
@@ -72,6 +73,15 @@ def plain_transactions() -> None:
         raise ValueError
     with transaction.atomic():
         note.call("committed").submit()
+
+
+@app.handler(retry=ONCE)
+def given_up(ctx) -> str:
+    with mock.patch.object(ctx._attempt, "given_up", new=True), transaction.atomic():
+        try:
+            return note.call("lost with the run").submit().id
+        except Superseded:
+            return "refused"
 
 
 @app.handler(retry=AGAIN)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import inspect
 from contextlib import closing, contextmanager, suppress
-from functools import wraps
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
 from weakref import WeakKeyDictionary
 
@@ -18,21 +17,21 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import NotMigrated, Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.model.sql_text import SqlText
+from rota.sched.store import user_writes
 from rota.sched.store.common.forbid_commit import causes
-from rota.workers import results
+from rota.sched.store.common.lent import lent
 from rota.workers.context import RunContext
 from rota.workers.transaction import HandlerTransaction
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from contextlib import AbstractContextManager
-    from types import TracebackType
 
     from rota.sched.handlers.context import Context
     from rota.sched.store.transaction import Transaction, Work
     from rota.sched.store.user_writes import Write
+    from rota.workers.attempt import Block
     from rota.workers.connection_pools import Pools
-    from rota.workers.transaction import Guarding
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -89,41 +88,38 @@ class Atomic:
         """Runs each call of a function in a block."""
         if inspect.iscoroutinefunction(function):
             raise UsageError(f"{function.__name__} is async, but {_SYNC_ONLY}")
-
-        @wraps(function)
-        def inside(*args: P.args, **kwargs: P.kwargs) -> R:
-            with Atomic(self._ctx, self._using, self._checkpoint):
-                return function(*args, **kwargs)
-
-        return inside
+        return self._block()(function)
 
     def __enter__(self) -> None:
-        block = self._block()
-        block.__enter__()
+        (block := self._block()).__enter__()
         self._blocks.append(block)
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self._blocks.pop().__exit__(kind, error, trace)
+    def __exit__(self, *details: Any) -> None:  # noqa: PYI036 - it only passes them on
+        self._blocks.pop().__exit__(*details)
 
     async def __aenter__(self) -> None:
         raise UsageError(_SYNC_ONLY)
 
     async def __aexit__(self, *_: object) -> None: ...
 
-    def _block(self) -> AbstractContextManager[Any]:
+    @contextmanager
+    def _block(self) -> Iterator[None]:
         ctx = self._ctx or CURRENT.get()
         if isinstance(ctx, RunContext):
-            return (SandboxTransaction if in_sandbox(ctx) else DjangoTransaction)(ctx, self._using, self._checkpoint)
-        if self.in_worker:
+            block = (SandboxTransaction if in_sandbox(ctx) else DjangoTransaction)(ctx, self._using, self._checkpoint)
+            with block:
+                yield
+            block.call_back()
+        elif self.in_worker:
             raise Refused("atomic() knows no run in this thread: pass the handler's context, as in atomic(ctx)")
-        return transaction.atomic(self._using or config.store_alias())  # type: ignore[no-any-return]
+        else:
+            with transaction.atomic(self._using or config.store_alias()):
+                yield
 
 
-def open_transaction(ctx: Context) -> HandlerTransaction | None:
+def open_transaction(ctx: Context) -> Block | None:
     """The transaction that a run has open."""
-    return next(iter(getattr(ctx, "_open", ())), None)
+    return ctx._attempt.block if isinstance(ctx, RunContext) else None  # noqa: SLF001
 
 
 def in_sandbox(ctx: Context) -> bool:
@@ -131,43 +127,62 @@ def in_sandbox(ctx: Context) -> bool:
     return not getattr(ctx._pools.store, "durable", True)  # type: ignore[attr-defined]  # noqa: SLF001
 
 
-def execute(database: Any, write: Write) -> None:
-    """Executes a statement of `ctx.write` on Django's connection."""
-    if not isinstance(write.statement, SqlText):
-        raise UsageError("ctx.write cannot run a statement of SQLAlchemy on Django's connection: give SQL text")
+def execute(database: Any, writes: Iterable[Write]) -> None:
+    """Executes the statements of `ctx.write` on Django's connection."""
     with closing(database.cursor()) as cursor:
-        cursor.execute(write.statement.for_driver("format"), write.values)
+        for write in writes:
+            if isinstance(write.statement, SqlText):
+                cursor.execute(write.statement.for_driver("format"), write.values)
+            else:
+                with database.wrap_database_errors, lent(database.connection) as connection:
+                    user_writes.execute(connection, write)
 
 
 class DjangoTransaction(HandlerTransaction):
     """The transaction of a handler, on Django's connection of this thread."""
 
     def __init__(self, ctx: RunContext, using: str | None, checkpoint: Any) -> None:
-        text = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
-        super().__init__(ctx._attempt, ctx._pools, ctx._open, raw=False, checkpoint=text)  # noqa: SLF001
-        self.database = connections[using or self._default_alias()]
-        self._callbacks: list[Any] = []
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
-        super().__exit__(kind, error, trace)
-        if self._callbacks and error is None:  # only here does the attempt know that it has committed
-            self.database.run_on_commit = self._callbacks
-            self.database.run_and_clear_commit_hooks()
-
-    def _default_alias(self) -> str:
-        if (alias := config.store_alias()) is None:
+        super().__init__(ctx._attempt, ctx._pools, checkpoint)  # noqa: SLF001
+        if (alias := using or config.store_alias()) is None:
             raise UsageError(
                 "atomic() needs Rota's tables in Django's database, but Rota has a database of its own: "
                 'remove ROTA["STORE"] and ROTA_STORE, or use transaction.atomic() and make the writes safe to repeat'
             )
-        return alias
+        self.database = connections[alias]
+        self._callbacks: list[Any] = []
 
-    def _begin(self) -> Work[Guarding]:
-        with self._outages(None):
-            self._check_store()
-            guard: Guarding = yield _Guard(self.database, self._callbacks)
-        self._connection = self.database.connection
-        return guard
+    def call_back(self) -> None:
+        """Calls the functions of `on_commit`. Django would do that before the attempt knows of the commit."""
+        if self._callbacks:
+            self.database.run_on_commit = self._callbacks
+            self.database.run_and_clear_commit_hooks()
+
+    def _begin(self) -> Work[None]:
+        self._check_store()
+        self._enter_block()
+        self._connection = yield self.database.connection
+
+    def _enter_block(self) -> None:
+        """Enters Django's outermost atomic block. Inside it, Django itself refuses `commit()` and `rollback()`."""
+        if borrowed.in_transaction(self.database):
+            raise Refused(
+                f"atomic() is inside another transaction on {self.database.alias!r}, whose rollback would undo the run's "
+                "completion: make it the outermost block, and use transaction.atomic() inside it"
+            )
+        in_test = self.database.in_atomic_block
+        self._endings.enter_context(borrowed.write_transaction(self.database))
+        if not in_test:
+            self._endings.callback(self._hold_callbacks)
+
+    def _hold_callbacks(self) -> None:
+        self._callbacks, self.database.run_on_commit = self.database.run_on_commit, []
+
+    def _prepare(self, *, to_end: bool) -> None:  # noqa: ARG002 - the ORM holds no writes back
+        if self.database.needs_rollback or self.database.closed_in_transaction:  # Django would roll back in silence
+            raise Refused(
+                "nothing in atomic() was committed, because Django has marked it for rollback after an error, set_rollback() or "
+                "close(): put a statement that may fail into a transaction.atomic() of its own"
+            )
 
     def _check_store(self) -> None:
         """In another database, the completion would not find its run, and the run would begin again for ever."""
@@ -190,95 +205,36 @@ class DjangoTransaction(HandlerTransaction):
         with self.database.wrap_database_errors:
             return self._pools.store.run_on(self.database.connection, txn)
 
-    def _execute(self, _: Any, write: Write) -> None:
-        execute(self.database, write)
+    def _execute(self, runs: list[list[Write]]) -> None:
+        execute(self.database, *runs)
 
     @contextmanager
     def _outages(self, error: BaseException | None) -> Iterator[None]:
+        """An error counts only if this connection is lost or has waited in vain. Another database may have caused it."""
         try:
             yield
         except Exception as raised:
-            self._raise_outage(raised)
+            error = raised
             raise
-        self._raise_outage(error)
-
-    def _raise_outage(self, error: BaseException | None) -> None:
-        """An error counts only if this connection is lost or has waited in vain. Another database may have caused it."""
-        for cause in causes(error):
-            if isinstance(cause, db.OperationalError | db.InterfaceError):
+        finally:
+            used = self._connection or self.database.connection  # after a failed rollback, Django opens another
+            for cause in (each for each in causes(error) if isinstance(each, db.OperationalError | db.InterfaceError)):
                 locked = self.database.vendor == "sqlite" and "database is locked" in str(cause)
-                if locked or self._is_lost():
+                if locked or used is None or getattr(used, "closed", False):
                     text = str(cause).strip().partition("\n")[0]
                     raise Unreachable(f"Django's database {self.database.alias!r} cannot be used: {text}") from error
-
-    def _is_lost(self) -> bool:
-        """After a failed rollback, Django closes the connection and opens another at once."""
-        used = self._connection or self.database.connection
-        return used is None or bool(getattr(used, "closed", False))
 
 
 class SandboxTransaction(DjangoTransaction):
     """In a sandbox, the writes go to Django's test database and the completion to the sandbox. Both end together."""
 
-    def _default_alias(self) -> str:
-        with suppress(UsageError):
-            return super()._default_alias()
-        return str(DEFAULT_DB_ALIAS)
+    drive = HandlerTransaction.drive
 
-    def _begin(self) -> Work[Guarding]:
-        store = yield from HandlerTransaction._begin(self)  # noqa: SLF001 - a base class
-        try:
-            return _Guard(self.database, self._callbacks, store)
-        except BaseException as error:
-            store.end(error)
-            raise
+    def __init__(self, ctx: RunContext, using: str | None, checkpoint: Any) -> None:
+        with suppress(UsageError):  # a sandbox needs no store in the settings
+            using = using or config.store_alias()
+        super().__init__(ctx, using or DEFAULT_DB_ALIAS, checkpoint)
 
-    def drive(self, txn: Transaction[Any]) -> Any:
-        return HandlerTransaction.drive(self, txn)
-
-
-class _Guard:
-    """Django's outermost atomic block. Inside it, Django itself refuses `commit()` and `rollback()`.
-
-    callbacks: receives the functions of `on_commit`, which Django would call before the attempt knows of the commit.
-    store: the transaction in a sandbox, which ends after this one.
-    """
-
-    has_sessions = False
-
-    def __init__(self, database: Any, callbacks: list[Any], store: Guarding | None = None) -> None:
-        if borrowed.in_transaction(database):
-            raise Refused(
-                f"atomic() is inside another transaction on {database.alias!r}, whose rollback would undo the run's completion: "
-                "make it the outermost block, and use transaction.atomic() inside it"
-            )
-        self._database, self._callbacks, self._store = database, callbacks, store
-        self._in_test = database.in_atomic_block
-        self._block = borrowed.write_transaction(database)
-        self._block.__enter__()
-
-    def flush(self) -> None:
-        """The ORM holds no writes back."""
-
-    def before_submit(self) -> None:
-        self.refuse_if_ended()
-
-    def refuse_if_ended(self) -> None:
-        """Django would roll back without an error."""
-        if self._database.needs_rollback or self._database.closed_in_transaction:
-            raise Refused(
-                "nothing in atomic() was committed, because Django has marked it for rollback after an error, set_rollback() or "
-                "close(): put a statement that may fail into a transaction.atomic() of its own"
-            )
-
-    def end(self, error: BaseException | None) -> None:
-        if not self._in_test:
-            self._callbacks[:], self._database.run_on_commit = self._database.run_on_commit, []
-        try:
-            self._block.__exit__(None if error is None else type(error), error, None)
-        except BaseException as raised:
-            error = raised
-            raise
-        finally:
-            if self._store is not None:
-                self._store.end(error)
+    def _begin(self) -> Work[None]:
+        yield from HandlerTransaction._begin(self)  # noqa: SLF001 - a base class
+        self._enter_block()

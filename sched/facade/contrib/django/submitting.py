@@ -83,8 +83,12 @@ async def asubmit_call(call: Call, when: When, **options: Any) -> JobRef:
 
 
 def joins(ctx: Context) -> bool:
-    """Whether a handler is inside a plain `transaction.atomic`, which takes its jobs as that of a view does."""
-    return open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
+    """Whether a handler is inside a plain `transaction.atomic`, which takes its jobs as that of a view does.
+
+    An attempt that has lost its run submits through its context, which refuses.
+    """
+    plain = open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
+    return plain and not ctx._attempt.lost  # type: ignore[attr-defined]  # noqa: SLF001
 
 
 def enqueue(call: Call, when: When, options: Options) -> JobRef:

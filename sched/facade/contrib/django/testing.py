@@ -107,12 +107,11 @@ class Sandbox(testing.Sandbox):
 
     def _write(self, _: object, _connection: object, writes: Sequence[Write]) -> None:
         """Executes the statements of `ctx.write` in Django's database, which has their tables."""
-        with transaction.atomic(self._database.alias) if writes else ExitStack():
-            for position, write in enumerate(writes):
-                try:
-                    execute(self._database, write)
-                except Exception as error:
-                    raise WriteFailed(position) from error
+        try:
+            with transaction.atomic(self._database.alias):
+                execute(self._database, writes)
+        except Exception as error:
+            raise WriteFailed(None) from error
 
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:
         """Lets the test's thread serve the ORM's async methods, because only its connection sees the data of a TestCase."""

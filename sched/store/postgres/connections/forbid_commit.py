@@ -36,7 +36,7 @@ select from pg_advisory_unlock_all(), pg_prepared_statement() where from_sql"""
 
 It shares a message with the end of the transaction, so it costs no round trip, and a pooler cannot lend the session in between.
 """
-_RESTORED = (
+RESTORED = (
     "application_name",
     "client_encoding",
     "DateStyle",
@@ -100,7 +100,7 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
 
 
 def _restoring(driver: Any) -> bytes:
-    values = {name: value for name in _RESTORED if (value := driver.info.parameter_status(name))}
+    values = {name: value for name in RESTORED if (value := driver.info.parameter_status(name))}
     return b"".join(sql.SQL(f"; set {name} = {{}}").format(value).as_bytes(driver) for name, value in values.items())
 
 

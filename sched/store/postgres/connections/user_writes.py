@@ -17,16 +17,17 @@ from psycopg import errors
 from psycopg.adapt import PyFormat, Transformer
 from psycopg.pq import ExecStatus
 from rota.sched.model.sql_text import SqlText
+from rota.sched.store.postgres.connections.forbid_commit import RESTORED
 from rota.sched.store.postgres.connections.session import IDLE_SECONDS
 from rota.sched.store.postgres.connections.waits import POLL_SECONDS
-from rota.sched.store.user_writes import WriteFailed, execute, execute_each
+from rota.sched.store.user_writes import Write, WriteFailed, execute, execute_each
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from psycopg.pq.abc import PGresult
     from rota.sched.store.postgres.connections.waits import Connection
-    from rota.sched.store.user_writes import Patience, Write
+    from rota.sched.store.user_writes import Patience
 
 TURN = 0x726F_7461_7772_6974
 """The advisory lock of groups that take turns: `rotawrit` in ASCII."""
@@ -36,6 +37,20 @@ _OWN = {
 }
 """The settings for the completion, as on Rota's own connections."""
 _TO_USERS = "; ".join(f"set local {name} to default" for name in _OWN)
+_KEPT = (
+    *("role", "lock_timeout", "statement_timeout", "idle_in_transaction_session_timeout", "synchronous_commit"),
+    *RESTORED,
+)
+"""The settings that RESET ALL leaves alone, or takes away from a group."""
+_ROTAS = "add_(job|run|history|queue)_event|react_to_death|keep_waiting|canonical_json|submit"
+"""Rota's functions. A role named `rota` creates its own in the same schema."""
+_SESSION = f"""select {", ".join(f"current_setting('{name}')" for name in _KEPT)} where exists (
+    select from pg_proc where oid >= 16384 and prolang not in (12, 13)
+      and not (pronamespace = 'rota'::regnamespace and proname ~ '^({_ROTAS})$'))"""
+"""Postgres's own objects have lower numbers. The languages 12 and 13 are `internal` and `c`."""
+_RESET, _DISCARD = (SqlText(text, (text,), ()) for text in ("reset all", "discard temp"))
+_PIECES = tuple(f"""select {", ".join(f"set_config('{name}', ?, true)" for name in _KEPT)}""".split("?"))
+_RESTORE = SqlText("select set_config(...)", _PIECES, _KEPT)
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
@@ -54,6 +69,13 @@ def before_writes(patience: Patience) -> str:
     limit = f"{patience.statement * 1000:.0f} ms"
     return f"""{settings}; select set_config('statement_timeout', '{limit}', true)
         where current_setting('statement_timeout')::interval not between '1 ms' and '{limit}'"""
+
+
+def between_runs(connection: sa.Connection) -> list[Write]:
+    """The statements that give the next run the session as it is now. None are needed in a database without functions of the user."""
+    driver: Any = connection.connection.driver_connection
+    values = driver.execute(_SESSION, prepare=False).fetchone()
+    return [Write(_RESET, ()), Write(_RESTORE, values), Write(_DISCARD, ())] if values else []
 
 
 def execute_all(connection: sa.Connection, writes: Sequence[Write]) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, partition_of
-from rota.sched.model.attempts import COMMITTED, NO_RESULT, Begins, Begun, End, Standing
+from rota.sched.model.attempts import COMMITTED, GOES_ON, NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.declared_schedules import FOR_EVER
 from rota.sched.model.limits import JOB
 from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
@@ -28,6 +28,7 @@ from rota.sched.store.postgres.fragments import (
     PROGRESS,
     SAME_RUN,
     SLOT_NOTE,
+    UNFINISHED,
     WAKE_CHANNEL,
     array,
     covers,
@@ -247,13 +248,13 @@ where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
 def _append_to(today: str) -> str:
     """Updates only today's table of history, because older days may have been exported already. Repeating it adds no second error."""
     return f"""
-update {today} h set reason = coalesce(h.reason, x.reason),
+update {today} h set reason = coalesce(nullif(h.reason, '{GOES_ON}'), x.reason),
   result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
   errors = {with_error("h.errors", "x.error")}
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
   %(errors)s::jsonb[]) x(id, tick, xfence, reason, result, error)
 where h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence and h.outcome = 'succeeded'
-  and (h.reason is null and x.reason is not null or h.result = '{NO_RESULT}' or h.result is null and x.result <> '{NO_RESULT}'
+  and ({UNFINISHED} or h.reason is null and x.reason is not null or h.result is null and x.result <> '{NO_RESULT}'
     or x.error is not null and not {IS_SPOILED})
 """
 
@@ -405,7 +406,7 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
         elif end.spoiled:
             job_id, at = end.key
             yield Query(SPOIL, {**end._asdict(), "id": job_id, "tick": at, "part": partition_of(job_id)})
-        elif end.reason or end.result or end.error:
+        else:
             late.append(end)
     yield from _append(late)
     if pardons := batches.pop(PARDON, None):

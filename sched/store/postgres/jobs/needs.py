@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import MOST_MEMBERS, UNKNOWN, Edge, Failure, OpenEdge
 from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.fragments import (
@@ -12,6 +11,7 @@ from rota.sched.store.postgres.fragments import (
     NEEDS_NOTE,
     RESULT_MAY_COME,
     SAME_JOB,
+    UNFINISHED,
     WAKE_CHANNEL,
     array,
     late,
@@ -99,7 +99,7 @@ select x.id::text, (select true from rota.job j where j.id = x.id and j.policy ?
 from {_IDS}
 """
 
-_COMPLETE = f"case when h.result = '{NO_RESULT}' then ({RESULT_MAY_COME}) is not true else true end"
+_COMPLETE = f"case when {UNFINISHED} then ({RESULT_MAY_COME}) is not true else true end"
 _NOTE_X = """noted as (
   update rota.need e set outcome = x.outcome, reason = x.reason, result = x.result from x
   where e.ctid = x.at and e.outcome is null and x.outcome is not null and (e.regardless or x.outcome <> 'dead')

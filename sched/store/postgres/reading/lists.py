@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
-from rota.sched.model.attempts import NO_RESULT
+from rota.sched.model.attempts import GOES_ON, NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
@@ -95,7 +95,9 @@ _EXPRESSIONS = {
     "overdue": OVERDUE_JOB,
     "limits": "limits::jsonb",
     "progress": f"coalesce((select request::jsonb from rota.key where scope = '{PROGRESS}' and key = x.fence::text), progress)",
-    "late_result": f"case when result = '{NO_RESULT}' then case when {RESULT_MAY_COME} then 'pending' else 'lost' end end",
+    "late_result": f"""case when (result = '{NO_RESULT}' or reason = '{GOES_ON}') and {RESULT_MAY_COME} then 'pending'
+        when result = '{NO_RESULT}' then 'lost' end""",
+    "reason": f"nullif(reason, '{GOES_ON}')",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
 }
 """SQL expressions for columns that need one. Columns whose names end with `_at` are times and are formatted, too."""

@@ -1,0 +1,74 @@
+"""Lends the bare connection of a driver to SQLAlchemy, which compiles statements and runs them in its owner's transaction."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
+from functools import cache
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+_DIALECTS = {
+    "sqlite3": "sqlite",
+    "psycopg": "postgresql+psycopg",
+    "psycopg2": "postgresql+psycopg2",
+    "MySQLdb": "mysql+mysqldb",
+    "pymysql": "mysql+pymysql",
+}
+"""SQLAlchemy's dialect for the package of each driver."""
+_LENT: ContextVar[Any] = ContextVar("rota_lent")
+
+
+class _Lent:
+    """A connection that SQLAlchemy can read and write through, but not commit, roll back or close."""
+
+    def __init__(self) -> None:
+        self._connection = _LENT.get()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._connection, name)
+
+    def cursor(self) -> Any:
+        """A cursor with rows as tuples, whatever the `row_factory` of SQLite."""
+        connection = self._connection
+        return sqlite3.Cursor(connection) if isinstance(connection, sqlite3.Connection) else connection.cursor()
+
+    def _ignore(self) -> None: ...
+
+    commit = rollback = close = _ignore
+
+
+@cache
+def _engine(kind: type) -> sa.Engine:
+    """One engine serves all connections of a driver, so it compiles each statement once. `create_engine` would set each one up."""
+    name = next(filter(None, (_DIALECTS.get(base.__module__.partition(".")[0]) for base in kind.__mro__)), None)
+    if name is None:
+        raise UsageError(f"SQLAlchemy cannot use a connection of {kind.__module__}: give SQL text")
+    url = sa.make_url(f"{name}://")
+    dialect: Any = url.get_dialect()
+    options = {"use_native_hstore": False} if url.get_backend_name() == "postgresql" else {}
+    engine = sa.Engine(sa.NullPool(_Lent), dialect(dbapi=dialect.import_dbapi(), **options), url)
+    with engine.connect() as connection:
+        engine.dialect.initialize(connection)
+    return engine
+
+
+@contextmanager
+def lent(connection: Any) -> Iterator[sa.Connection]:
+    """The connection as one of SQLAlchemy. Errors of the database leave the block as the driver has raised them."""
+    with ExitStack() as stack:
+        stack.callback(_LENT.reset, _LENT.set(connection))
+        if isinstance(connection, sqlite3.Connection):
+            stack.callback(setattr, connection, "text_factory", connection.text_factory)
+            connection.text_factory = str
+        try:
+            with _engine(connection.__class__).connect() as wrapped:
+                yield wrapped
+        except sa.exc.DBAPIError as error:
+            raise error.orig or error from None
