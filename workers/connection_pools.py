@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
 import threading
 import time
 from contextlib import closing, suppress
@@ -14,6 +13,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
+from rota.workers import forks
 
 if TYPE_CHECKING:
     import sqlalchemy as sa
@@ -41,7 +41,7 @@ class Pools:
 
     def __init__(self, store: Store, concurrency: int) -> None:
         self.store = store
-        self._pid = os.getpid()
+        self._depth = forks.depth
         self.used = math.inf
         """The monotonic time at which the last transaction ended. Infinite while no connection needs closing."""
         self._size = min(MOST_TRANSACTIONS, concurrency)
@@ -54,7 +54,7 @@ class Pools:
     @property
     def forked(self) -> bool:
         """Whether a handler has forked this process. The connections of the engines then belong to its parent."""
-        return os.getpid() != self._pid
+        return forks.depth != self._depth
 
     @cached_property
     def engine(self) -> sa.Engine:

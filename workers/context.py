@@ -144,7 +144,7 @@ class RunContext:
     def _record(self, more: Pending) -> None:
         with TURN:
             self._check_in_time()
-            if more:
+            if more.writes or more.jobs:
                 self._attempt.pending = self._attempt.pending.add(more)
         self._check_in_time()  # another thread may have taken the pending writes meanwhile
 

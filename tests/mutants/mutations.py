@@ -148,13 +148,7 @@ MUTATIONS = (
     Mutation(
         "handlers-transaction-is-not-fenced",
         1,
-        (
-            Edit(
-                TRANSACTION,
-                'dict[RunKey, Standing]) -> None:\n    """Raises Superseded if the store has rejected a write of an attempt."""\n    if refused:',
-                "dict[RunKey, Standing]) -> None:\n    if False:",
-            ),
-        ),
+        (Edit(TRANSACTION, "self.drive)):\n            raise superseded(attempt)", "self.drive)):\n            pass"),),
         (HANDLERS + "test_a_superseded_attempt_rolls_back_and_frees_its_connection",),
     ),
     # Rule 2: a refused write does not acknowledge the message, and nothing is acknowledged before its commit.
@@ -1026,11 +1020,16 @@ MUTATIONS = (
         (f"{CROSSINGS}[118]",),
     ),
     # Rule 12: writes commit with the completion of their run, under its fence.
-    Mutation("group-writes-without-fence", 12, (Edit(HANDOVER, " if end.key not in refused]", "]"),), (STALE_WRITES,)),
+    Mutation(
+        "group-writes-without-fence",
+        12,
+        (Edit(HANDOVER, "NOTHING if end.key in refused else pending", "pending"),),
+        (STALE_WRITES,),
+    ),
     Mutation(
         "repeated-group-writes-again",
         12,
-        (Edit(HANDOVER, "if end.key not in refused]", "if end.key not in refused or refused[end.key].state is None]"),),
+        (Edit(HANDOVER, "if end.key in refused else", "if end.key in refused and refused[end.key].state else"),),
         (LOST_GROUP,),
     ),
     Mutation(
@@ -1090,7 +1089,7 @@ MUTATIONS = (
     Mutation(
         "lone-run-succeeds-despite-failed-writes",
         12,
-        (Edit(GROUP, "if attempt.error is not None:", "if False:"),),
+        (Edit(GROUP, "judge(attempt, None, outcome.error,", "judge(attempt, None, None,"),),
         (WRITES + "test_the_sandbox_commits_writes_once_and_reports_their_errors",),
     ),
     Mutation(
@@ -1102,7 +1101,7 @@ MUTATIONS = (
     Mutation(
         "transaction-drops-pending-writes",
         12,
-        (Edit(TRANSACTION, "in pending.writes):", "in ()):"),),
+        (Edit(TRANSACTION, "self._execute([pending.writes])", "self._execute([[]])"),),
         (JOINING_WRITES,),
     ),
     Mutation(
@@ -1112,13 +1111,13 @@ MUTATIONS = (
         (JOINING_WRITES,),
     ),
     Mutation(
-        "write-after-the-completion", 12, (Edit(CONTEXT, "if attempt.completed:", "if False:"),), (JOINING_WRITES,)
+        "write-after-the-completion", 12, (Edit(TRANSACTION, "if attempt.completed:", "if False:"),), (JOINING_WRITES,)
     ),
-    Mutation("write-after-the-handler", 12, (Edit(CONTEXT, "if attempt.over:", "if False:"),), (OVERTAKING,)),
+    Mutation("write-after-the-handler", 12, (Edit(TRANSACTION, "if attempt.over:", "if False:"),), (OVERTAKING,)),
     Mutation(
         "checkpoint-overtakes-writes",
         12,
-        (Edit(CONTEXT, "pending.writes and", "pending is None and"),),
+        (Edit(CONTEXT, "elif attempt.pending:", "elif False:"),),
         (OVERTAKING,),
     ),
     Mutation(
@@ -1159,6 +1158,18 @@ MUTATIONS = (
         ("tests/store/test_handover.py::test_an_attempt_that_was_given_up_submits_nothing[False-postgres]",),
     ),
     Mutation(
+        "wait-overtakes-a-failure-after-the-block",
+        12,
+        (Edit(TRANSACTION, "end.reason or GOES_ON", "end.reason"),),
+        ("tests/store/test_sealed.py::test_the_end_of_each_handler_is_pending_but_only_a_result_can_be_lost",),
+    ),
+    Mutation(
+        "runs-of-a-group-share-their-session",
+        12,
+        (Edit(GROUP, "writes + reset", "writes"),),
+        ("tests/store/test_handover.py::test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limits",),
+    ),
+    Mutation(
         "redrive-repeats-a-completed-run",
         0,
         (Edit("sched/store/common/redrive.py", "(row.revived or row.spoiled)", "row.revived"),),
@@ -1177,7 +1188,7 @@ MUTATIONS = (
         "transaction-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.unsure:", "if False:"),), (LOST_PORTION,)
     ),
     Mutation(
-        "checkpoint-after-lost-portion", 13, (Edit(CONTEXT, "if self._attempt.unsure:", "if False:"),), (LOST_PORTION,)
+        "checkpoint-after-lost-portion", 13, (Edit(TRANSACTION, "if attempt.unsure:", "if False:"),), (LOST_PORTION,)
     ),
     Mutation(
         "success-after-lost-portion",
@@ -1340,7 +1351,7 @@ MUTATIONS = (
     Mutation(
         "needs-sql-does-not-wait-for-a-result",
         0,
-        (Edit(SQL_EDGES, 'result == NO_RESULT and worker == "live"', "False"),),
+        (Edit(SQL_EDGES, '(result == NO_RESULT or reason == GOES_ON) and worker == "live"', "False"),),
         (ON_SQLITE + "test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies",),
     ),
     Mutation(
