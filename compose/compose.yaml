@@ -38,7 +38,7 @@ services:
   postgres:
     image: postgres:${ROTA_POSTGRES_VERSION:-17}
     environment:
-      POSTGRES_USER: rota
+      POSTGRES_USER: ${ROTA_POSTGRES_USER:-admin}  # a role named rota would put its own tables into Rota's schema
       POSTGRES_PASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
       POSTGRES_DB: rota
       TZ: UTC
@@ -49,7 +49,7 @@ services:
     stop_grace_period: 60s
     healthcheck:
       # Check by TCP: during the image's first start, a temporary server answers on the Unix socket.
-      test: ["CMD", "pg_isready", "-q", "-h", "127.0.0.1", "-U", "rota", "-d", "rota"]
+      test: ["CMD", "pg_isready", "-q", "-h", "127.0.0.1", "-U", "${ROTA_POSTGRES_USER:-admin}", "-d", "rota"]
       interval: 2s
       timeout: 5s
       retries: 30
@@ -82,7 +82,7 @@ services:
       dockerfile: compose/Dockerfile
     command: ["python", "rights.py", "create"]
     environment:  # only this service logs in as the administrator
-      ROTA_STORE: postgresql://rota@postgres:5432/rota
+      ROTA_STORE: postgresql://${ROTA_POSTGRES_USER:-admin}@postgres:5432/rota
       PGPASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
       ROTA_RABBITMQ_PASSWORD: ${ROTA_RABBITMQ_PASSWORD:-rota}
       ROTA_OWNER_PASSWORD: ${ROTA_OWNER_PASSWORD:-rota}

@@ -91,10 +91,14 @@ class Stack:
         self.file.unlink(missing_ok=True)
 
     def _settings(self, urls: Urls) -> dict[str, str]:
-        from servers.databases import create_database  # noqa: PLC0415 - `clean` also works without psycopg
+        import psycopg  # noqa: PLC0415 - `clean` also works without it
+        from servers.databases import create_database  # noqa: PLC0415 - as above
 
+        store = create_database(urls.store, NAME)
+        with psycopg.connect(store) as connection:  # the server's role is named like Rota's schema
+            connection.execute(f"alter database {NAME} set search_path = public")
         return {
-            "ROTA_STORE": create_database(urls.store, NAME),
+            "ROTA_STORE": store,
             "ROTA_BROKER": Management(urls.broker, urls.management).create_vhost(NAME),
             "ROTA_APP": "app:app",
         }

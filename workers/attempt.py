@@ -14,6 +14,8 @@ from rota.sched.model.states import LOSSES_LIMIT
 from rota.workers.handover import NOTHING, Pending
 
 if TYPE_CHECKING:
+    from contextvars import Context as Variables
+
     from rota.sched.base.ids import RunKey
     from rota.sched.broker.messages import Delivery
     from rota.sched.broker.work import Work
@@ -72,6 +74,7 @@ class Attempt:
     dropped: this worker was declared dead.
     sent: the end was sent before, but the response was lost.
     error: the exception that has killed the run, until the store has its end.
+    variables: the context variables in which its errors are logged.
     progress, checkpoint: JSON text.
     pending: the writes and jobs that commit with the run's completion.
     block: the `ctx.transaction()` that is open.
@@ -101,6 +104,7 @@ class Attempt:
     sent: bool = False
     result: tuple[Any] | None = None
     error: BaseException | None = None
+    variables: Variables | None = None
     progress: str | None = None
     checkpoint: str | None = None
     unknown_after: float = 3600.0
@@ -130,6 +134,11 @@ class Attempt:
         worker, and a run that would be dead after one more lost worker.
         """
         return bool(self.handler.isolate) or self.run.blocked or self.run.losses >= LOSSES_LIMIT - 1
+
+    @property
+    def in_loop(self) -> bool:
+        """Whether the attempt needs no thread."""
+        return self.handler.is_async and self.handler.thread_hook is None
 
     @property
     def lost(self) -> bool:

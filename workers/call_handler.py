@@ -2,14 +2,16 @@
 
 A sync function can return a coroutine, as a plain decorator above `async def` does. Only the call shows this, because the decorator
 may as well use `asyncio.run`. So the function runs in a thread, which then waits while the event loop runs the coroutine.
+An async handler of Django takes the same way, so that the waiting thread can serve its ORM.
 """
 
 from __future__ import annotations
 
 import decimal
+import sys
 from contextlib import AsyncExitStack, ExitStack
 from contextvars import Context as Variables
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any
 
@@ -18,7 +20,8 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, Snooze
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.parent import PARENT
-from rota.workers import forks, lazy_results
+from rota.workers import forks, lazy_results, sentry_scopes
+from rota.workers.run_threads import Lane
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -30,6 +33,8 @@ if TYPE_CHECKING:
     Wait = Callable[[Attempt, Coroutine[Any, Any, Any]], Any]
 
 _WAIT: ContextVar[Wait] = ContextVar("wait")
+WAITING: ContextVar[Lane | None] = ContextVar("waiting", default=None)
+"""The lane of the thread that waits for this coroutine, if that thread serves one."""
 
 
 class Origin:
@@ -48,15 +53,23 @@ class Origin:
         variables = self._variables.copy()
         if self._decimal is not None:  # programs change it in place: `getcontext().prec = 2`
             variables.run(decimal.setcontext, self._decimal.copy())
+        if "sentry_sdk" in sys.modules:
+            variables.run(sentry_scopes.begin)
         return variables
 
 
 def call(ctx: Context, attempt: Attempt) -> Any:
-    """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async.
+    """Calls the handler inside the hooks of its app. Returns a coroutine if the attempt is `in_loop`.
 
     The call, or else the coroutine, has to run in the variables of an `Origin.copy`.
     """
-    return (_acall if attempt.handler.is_async else _call)(ctx, attempt, attempt.arguments())
+    handler, arguments = attempt.handler, attempt.arguments()
+    if handler.thread_hook is None:
+        return (_acall if handler.is_async else _call)(ctx, attempt, arguments)
+    with handler.thread_hook():
+        if handler.is_async:
+            return _WAIT.get()(attempt, _acall(ctx, attempt, arguments))
+        return _call(ctx, attempt, arguments)
 
 
 def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
@@ -64,9 +77,10 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     if (parent := attempt.as_parent) is not PARENT.get():
         PARENT.set(parent)  # the variables are this run's own
     try:
-        if not (handler.hooks or tracing.on()):
+        if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
             return _invoke(ctx, attempt, arguments)
         with ExitStack() as stack:
+            stack.enter_context(Lane().for_asgiref())
             stack.enter_context(_span(ctx, attempt))
             for hook in handler.hooks:
                 stack.enter_context(hook(ctx))
@@ -80,9 +94,10 @@ async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> A
     if (parent := attempt.as_parent) is not PARENT.get():
         PARENT.set(parent)  # the variables are this run's own
     try:
-        if not (handler.hooks or tracing.on()):
+        if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
             return await _ainvoke(ctx, attempt, arguments)
         async with AsyncExitStack() as stack:
+            stack.enter_context(_lane().for_asgiref())
             stack.enter_context(_span(ctx, attempt))
             await enter(stack, handler.hooks, ctx)
             return await _ainvoke(ctx, attempt, arguments)
@@ -95,12 +110,12 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     try:
         value = attempt.handler.invoke(ctx, arguments)
     except BaseException as error:
-        _keep_forks_in(depth, error)
+        _failed(attempt, depth, error)
         raise
     _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
         if lazy_results.awaitable(value):
-            value = _WAIT.get()(attempt, _continue_in_loop(ctx, attempt, value))
+            value = _WAIT.get()(attempt, _continue_in_loop(attempt, value))
         lazy_results.refuse(attempt.handler.name, value)
     return value
 
@@ -114,7 +129,7 @@ async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) ->
         if type(value) not in lazy_results.PLAIN:
             value = await lazy_results.awaited(value)
     except BaseException as error:
-        _keep_forks_in(depth, error)
+        _failed(attempt, depth, error)
         raise
     _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
@@ -122,17 +137,26 @@ async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) ->
     return value
 
 
-async def _continue_in_loop(ctx: Context, attempt: Attempt, value: Any) -> Any:
-    async with AsyncExitStack() as stack:
-        await enter(stack, [hook for hook in attempt.handler.hooks if hook.in_each_thread], ctx)
+async def _continue_in_loop(attempt: Attempt, value: Any) -> Any:
+    with _lane().for_asgiref():
         depth = forks.depth
         try:
             value = await lazy_results.awaited(value)
         except BaseException as error:
-            _keep_forks_in(depth, error)
+            _failed(attempt, depth, error)
             raise
         _keep_forks_in(depth)
         return value
+
+
+def _lane() -> Lane:
+    return WAITING.get() or Lane()
+
+
+def _failed(attempt: Attempt, depth: int, error: BaseException) -> None:
+    """Keeps the variables for the log, before the hooks take back what they have set."""
+    _keep_forks_in(depth, error)
+    attempt.variables = copy_context()
 
 
 def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-import threading
 import time
-from contextlib import closing, suppress
 from contextvars import Context
 from functools import cached_property
 from importlib import import_module
@@ -27,8 +25,6 @@ MOST_TRANSACTIONS = 20
 """The most transactions of sync handlers that a process has open, and the most of async ones."""
 WRITE_CONNECTIONS = 4
 """The most connections for `ctx.write`: one for groups, and the others for single runs that have failed or waited in a group."""
-SHARE_SECONDS = 1.0
-"""A request that has waited this long for the shared link opens its own, because the one before may wait for a user's lock."""
 IDLE_SECONDS = 10.0
 """The connections for transactions close after this time without one, because other workers may be waiting for theirs."""
 _ENGINES = ("engine", "async_engine", "write_engine")
@@ -47,9 +43,6 @@ class Pools:
         self._size = min(MOST_TRANSACTIONS, concurrency)
         self._link = SharedLink(store, "handlers")
         self._async_link = SharedAsyncLink(store, "handlers")
-        self._lock = threading.Lock()
-        self._async_lock = asyncio.Lock()
-        self._own_links = threading.BoundedSemaphore(self._size)
 
     @property
     def forked(self) -> bool:
@@ -81,42 +74,12 @@ class Pools:
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs a request of a handler in a transaction of its own."""
-        while not self._lock.acquire(timeout=SHARE_SECONDS):
-            if self._own_links.acquire(blocking=False):
-                try:
-                    with closing(self.store.link("handlers")) as link:
-                        return link.run(txn)
-                finally:
-                    self._own_links.release()
-        try:
-            return self._link.run(txn)
-        finally:
-            self._lock.release()
+        return self._link.run(txn)
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
         # A timer keeps the context variables of its task even after it is cancelled, so the request does not get those of the run.
-        return await asyncio.create_task(self._arun(txn), context=Context())
-
-    async def _arun(self, txn: Transaction[T]) -> T:
-        while not await self._take_async_lock():
-            if self._own_links.acquire(blocking=False):
-                link = self.store.async_link("handlers")
-                try:
-                    return await link.run(txn)
-                finally:
-                    self._own_links.release()
-                    await link.close()
-        try:
-            return await self._async_link.run(txn)
-        finally:
-            self._async_lock.release()
-
-    async def _take_async_lock(self) -> bool:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(SHARE_SECONDS):
-                return await self._async_lock.acquire()
-        return False
+        return await asyncio.create_task(self._async_link.run(txn), context=Context())
 
     async def close_idle(self) -> None:
         """Closes the connections for transactions if none has been used for IDLE_SECONDS."""

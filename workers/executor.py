@@ -1,6 +1,7 @@
 """Runs handlers.
 
-Async handlers run as tasks of the event loop, isolated handlers in processes, and other sync handlers in threads.
+Async handlers run as tasks of the event loop, isolated handlers in processes, and other sync handlers in threads. An async handler with a
+`thread_hook` takes a thread as well.
 
 Waking a thread takes longer than a short handler runs. So the executor wakes only one thread, and this thread wakes the next if
 there is more work. Short handlers then need only a few threads, while handlers that block soon occupy all of them. Results return
@@ -20,8 +21,9 @@ from contextvars import copy_context
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rota.workers.call_handler import Origin
-from rota.workers.failure_log import release, where_task, where_thread
+from rota.workers.call_handler import WAITING, Origin
+from rota.workers.failure_log import in_run, release, where_task, where_thread
+from rota.workers.run_threads import Lane
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -84,8 +86,9 @@ class Executor:
         for attempt in attempts:
             isolated = attempt.isolated
             self.runs += not isolated
-            if isolated or attempt.handler.is_async:
-                self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=self._origin.copy())
+            if isolated or attempt.in_loop:
+                attempt.variables = self._origin.copy()
+                self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=attempt.variables)
             else:
                 self._todo.append(attempt)
         self._call_thread()
@@ -120,10 +123,9 @@ class Executor:
                 attempt.given_up = True
                 attempt.took = now - (attempt.started or attempt.began)
                 self.stuck.add(attempt)
-            log.error(
-                "run %s: giving up on its handler, which does not end after its timeout or cancel", attempt.run.key
-            )
-            if not attempt.handler.is_async:
+            why = "run %s: giving up on its handler, which does not end after its timeout or cancel"
+            in_run(attempt, log.error, why, attempt.run.key)
+            if not attempt.in_loop:
                 self._start_thread()
             self.ended([(attempt, None, error.with_traceback(self._where(attempt)))])
 
@@ -137,6 +139,11 @@ class Executor:
         """Ends the threads. A busy thread ends after its current attempt."""
         for _ in range(self.size):
             self._calls.put(False)
+
+    @property
+    def stuck_coroutines(self) -> int:
+        """The number of async handlers that were given up, and are still running. The other `stuck` attempts hang in threads."""
+        return sum(attempt.handler.is_async and attempt in self._tasks for attempt in self.stuck.copy())
 
     @property
     def busy(self) -> bool:
@@ -172,7 +179,8 @@ class Executor:
         try:
             if attempt.cancelled:
                 return attempt, None, asyncio.CancelledError()
-            return attempt, self._origin.copy().run(self.context(attempt).call), None
+            attempt.variables = self._origin.copy()
+            return attempt, attempt.variables.run(self.context(attempt).call), None
         except BaseException as error:  # noqa: BLE001 - a handler may raise anything, and the thread must survive it
             return attempt, None, error
         finally:
@@ -205,17 +213,22 @@ class Executor:
         return self.isolated.run(attempt) if attempt.isolated else self.context(attempt).call()
 
     def _wait(self, attempt: Attempt, coroutine: Coroutine[Any, Any, Any]) -> Any:
-        """Runs the coroutine that a sync handler has returned like an async handler. The handler's thread waits for it."""
+        """Runs the coroutine of a handler that has a thread. The thread waits for it, and serves its `sync_to_async` meanwhile."""
+        lane = Lane(served=True)
 
         async def run() -> Ended:
             task = asyncio.current_task()
             assert task is not None
             self._tasks[attempt] = task
+            WAITING.set(lane)
             if attempt.cancelled or attempt.released or attempt.dropped:
                 self.abandon(attempt)
             return await self._in_time(attempt, lambda _: coroutine)
 
-        _, value, error = asyncio.run_coroutine_threadsafe(run(), self._loop).result()
+        ended = asyncio.run_coroutine_threadsafe(run(), self._loop)
+        ended.add_done_callback(lambda _: lane.close())
+        lane.serve()
+        _, value, error = ended.result()
         if error is not None:
             raise error
         return value

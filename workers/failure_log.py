@@ -6,13 +6,16 @@ import json
 import logging
 import sys
 import traceback
+from contextvars import copy_context
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.masks import mask_text
+from rota.sched.handlers.context import REPORTING
 
 if TYPE_CHECKING:
     import asyncio
+    from collections.abc import Callable
     from types import CodeType, FrameType
 
     from rota.sched.model.attempts import End
@@ -25,12 +28,19 @@ class IsolatedError(Exception):
     """Stands in a log record for an exception in the process of an isolated handler. Its note is the original traceback."""
 
 
+def in_run(attempt: Attempt, write: Callable[..., None], *args: Any) -> None:
+    """Logs in the context variables of a run, where filters and Sentry find what the run has set."""
+    variables = copy_context() if attempt.variables is None else attempt.variables.copy()
+    variables.run(REPORTING.set, True)
+    variables.run(write, *args)
+
+
 def log_attempt(attempt: Attempt, end: End) -> None:
     """Logs why an attempt has ended, unless it simply succeeded. The texts of an end contain no recognizable secrets."""
     if (end.error or end.reason) and not end.dies:
         error = json.loads(end.error) if end.error else None
         why = f"{error['type']}: {error['message']}" if error else end.reason
-        log.info("run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
+        in_run(attempt, log.info, "run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
     elif attempt.superseded:
         log.info("run %s was taken from attempt %s (fence %s)", end.key, attempt.run.attempt, end.fence)
 
@@ -51,7 +61,7 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     message = "run %s is dead: %s (handler %s)"
     record = log.makeRecord(log.name, logging.ERROR, path, line, message, values, raised, function)
     record.exc_text = text.rstrip()
-    log.handle(record)
+    in_run(attempt, log.handle, record)
 
 
 def where_thread(ident: int, below: CodeType) -> TracebackType | None:

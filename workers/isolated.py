@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
+from rota.workers import sentry_scopes
 from rota.workers.isolated_child import LENGTH, live, order
 from rota.workers.wear import why_worn
 from rota.workers.worker_processes import kill_session
@@ -103,6 +104,7 @@ class Isolated:
                 pass
         if "failed" in end:
             raise CannotStart(end["failed"])
+        sentry_scopes.adopt(end["sentry"])
         return attempt.end(*end["end"])
 
     async def _run_in(self, child: _Child, attempt: Attempt) -> dict[str, Any] | None:

@@ -29,10 +29,11 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.handlers.load_app import load_app
+from rota.sched.handlers.several_apps import picker
 from rota.sched.member.heartbeat import Trust
 from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
-from rota.workers import event_loop
+from rota.workers import event_loop, sentry_scopes
 from rota.workers.attempt import Attempt
 from rota.workers.call_handler import Origin
 from rota.workers.connection_pools import Pools
@@ -42,6 +43,7 @@ from rota.workers.forks import separate_forks
 from rota.workers.group_commit import end_alone
 from rota.workers.judge_attempt import judge
 from rota.workers.process_metrics import ProcessMetrics, of_app
+from rota.workers.run_threads import Threads
 from rota.workers.wear import resident_memory
 from rota.workers.worker_processes import begin_as_child
 
@@ -62,7 +64,9 @@ REPORTED = ("completed", "committing", "kept", "superseded", "progress")
 
 def order(attempt: Attempt) -> bytes:
     """Serializes an attempt for the process of its handler. The delivery stays in the worker."""
-    values = {f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "pending"}}
+    values = {
+        f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "pending", "variables"}
+    }
     values["delivered"] = replace(attempt.delivered, delivery=None)
     return pickle.dumps((attempt.handler.name, values))
 
@@ -133,6 +137,7 @@ class _Child:
         stack.callback(self._metrics.report)
         stack.push_async_callback(self._pools.close)
         with self._loop:
+            self._loop.get_loop().set_default_executor(Threads())
             try:
                 app = load_app(self._settings.app)
                 variables = copy_context()
@@ -155,20 +160,23 @@ class _Child:
                 return
             if name in app.handlers:
                 self._send({"begun": True})
-                end = self._execute(_Reporting(handler=app.handlers[name], **fields), origin)
-                self._send({"end": end[2:], "memory": resident_memory() if self._settings.max_memory else 0})
+                handler = picker(app)(app.handlers[name], fields["delivered"].queue)
+                end, facts = self._execute(_Reporting(handler=handler, **fields), origin)
+                memory = resident_memory() if self._settings.max_memory else 0
+                self._send({"end": end[2:], "sentry": facts, "memory": memory})
                 self._metrics.report_if_cheap()  # the next attempt may get this process killed
             else:
                 self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
 
-    def _execute(self, attempt: _Reporting, origin: Origin) -> End:
-        """Runs an attempt and returns its end.
+    def _execute(self, attempt: _Reporting, origin: Origin) -> tuple[End, object]:
+        """Runs an attempt. Returns its end, and what Sentry knows of a run that dies.
 
         The errors are judged in this process, because many exceptions cannot be pickled.
         """
         attempt.report = lambda name, value: self._send({"set": [name, value]})
+        attempt.variables = origin.copy()
         try:
-            value, error = origin.copy().run(self._call, attempt), None
+            value, error = attempt.variables.run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
         attempt.over, attempt.returned, jitter = True, error is None, random.random()  # noqa: S311 - jitter
@@ -177,12 +185,13 @@ class _Child:
         )
         attempt.report = None  # a thread that the handler left behind may still use the context
         release(error)
-        attempt.result = None
-        return end
+        facts = attempt.variables.copy().run(sentry_scopes.exported) if end.dies else None
+        attempt.result = attempt.variables = None
+        return end, facts
 
     def _call(self, attempt: Attempt) -> Any:
         value = RunContext(attempt, self._pools, self._trust).call()
-        return event_loop.run_in(self._loop, value) if attempt.handler.is_async else value
+        return event_loop.run_in(self._loop, value) if attempt.in_loop else value
 
     def _send(self, message: dict[str, Any]) -> None:
         body = json.dumps(message).encode()

@@ -92,6 +92,8 @@ class Pipeline:
     pools: Pools
     weights: Mapping[str, int] = field(default_factory=dict)
     """The weight of each queue. Empty if the queues simply take turns."""
+    pick: Callable[[Handler[..., Any], str], Handler[..., Any]] = lambda handler, _: handler
+    """Chooses by the queue among the handlers of the same name that several apps have."""
 
     def __post_init__(self) -> None:
         self._messages = Messages(self.consumer, self.publisher, self.stats)
@@ -244,7 +246,7 @@ class Pipeline:
             self._explain(batch[key], standing)
 
     def _execute(self, batch: Mapping[RunKey, DeliveredRun], begun: list[Begun]) -> None:
-        now, after = time.monotonic(), self.settings.unknown_after
+        now, after, pick = time.monotonic(), self.settings.unknown_after, self.pick
         if self.weights:  # the store has its own order, but the runs have to get threads in the order of their turns
             places = {key: place for place, key in enumerate(batch)}
             begun = sorted(begun, key=lambda run: places[run.key])
@@ -252,7 +254,7 @@ class Pipeline:
             Attempt(
                 batch[run.key],
                 run,
-                self.handlers[run.handler],
+                pick(self.handlers[run.handler], batch[run.key].queue),
                 now,
                 NO_POLICY if run.policy is None else _policy(run.key, run.policy),
                 checkpoint=run.checkpoint,
@@ -301,6 +303,7 @@ class Pipeline:
         if end.dies and not attempt.dropped:
             attempt.error = error
         elif error is not None:
+            attempt.variables = None  # they refer to the attempt
             failure_log.release(error)
         if attempt.dropped:
             self._count_refused(attempt, end)
@@ -582,6 +585,7 @@ def _log_death(attempt: Attempt, end: End, refusal: Standing | None) -> None:
     error, attempt.error = attempt.error, None
     if refusal is None or (refusal.state is None and attempt.sent):
         failure_log.log_death(attempt, end, error)
+    attempt.variables = None
     failure_log.release(error)
 
 

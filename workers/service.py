@@ -14,6 +14,8 @@ import gc
 import logging
 import math
 import multiprocessing as mp
+import sys
+import threading
 import time
 from contextlib import AsyncExitStack
 from functools import partial
@@ -25,6 +27,7 @@ from rota.sched.broker import open_broker
 from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
+from rota.sched.handlers.several_apps import apps_in, picker, queues_of
 from rota.sched.member import monitor
 from rota.sched.member.heartbeat import join
 from rota.sched.member.lifecycle import (
@@ -41,7 +44,7 @@ from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from rota.sched.store.protocol import WorkerLimits
-from rota.workers import event_loop
+from rota.workers import event_loop, run_threads
 from rota.workers.blocked_loop import WorkerHeartbeat
 from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
@@ -67,6 +70,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+EXIT_SECONDS = 4.0
+"""A worker that has been stopped ends this long after its drain timeout, whatever is still running."""
+
 
 def run_worker(
     settings: Settings, app: App, prepare: Callable[[], None] | None = None, parent: ParentLink | None = None
@@ -79,12 +85,13 @@ def run_worker(
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
     another store. Later, the worker waits until both are usable again.
     """
-    default.use_store(settings.store, app)
+    for each in apps_in(app):
+        default.use_store(settings.store, each)
     worker = Worker(settings, app, prepare, parent)
     gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
     with asyncio.Runner() as runner:
         try:
-            code = event_loop.run_in(runner, _until_signal(worker))
+            code = event_loop.run_in(runner, _until_signal(worker, settings.drain_timeout))
         except Exception:
             if not worker.abandoned:
                 raise
@@ -97,9 +104,37 @@ def run_worker(
     return code
 
 
-async def _until_signal(worker: Worker) -> int:
+async def _until_signal(worker: Worker, drain_timeout: float) -> int:
     # The parent of several workers passes on a SIGTERM that they may have received themselves, and kills them if they are late.
-    return await worker.run(stop_on_signals(math.inf) if mp.parent_process() else stop_on_signals())
+    stop = stop_on_signals(math.inf) if mp.parent_process() else stop_on_signals()
+    timer = threading.Timer(drain_timeout + EXIT_SECONDS, lambda: _end_late(worker.code))
+    timer.daemon = True
+
+    async def start_timer() -> None:
+        await stop.wait()
+        timer.start()
+
+    starting = asyncio.create_task(start_timer())
+    try:
+        return await worker.run(stop)
+    finally:
+        starting.cancel()
+
+
+def _end_late(code: int) -> None:
+    """Python waits for the app's own threads and pools at its exit, however long they hang."""
+    log.warning("the worker exits without waiting any longer for the threads and hooks of its app")
+    end_at_once(code)
+
+
+def refuse_green_threads() -> None:
+    """Raises UsageError if gevent or eventlet has replaced the threads. The heartbeat and the time limits need real ones."""
+    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    if (gevent and gevent.is_module_patched("threading")) or (eventlet and eventlet.is_monkey_patched("thread")):
+        raise UsageError(
+            f"the app has applied the patches of {'gevent' if gevent else 'eventlet'}, but a worker needs real threads: "
+            "patch only in the module that your web server starts, which the worker's modules must not import"
+        )
 
 
 def served_queues(app: App, chosen: Collection[str]) -> list[str]:
@@ -107,7 +142,7 @@ def served_queues(app: App, chosen: Collection[str]) -> list[str]:
 
     Logs a warning for each chosen queue that no handler declares.
     """
-    declared = _declared_queues(app)
+    declared = queues_of(app)
     for queue in sorted(set(chosen) - declared):
         log.warning(
             "no handler of app %s declares queue %s (they declare %s): only jobs that name this queue arrive there",
@@ -123,7 +158,7 @@ def queue_weights(app: App, settings: Settings) -> dict[str, int]:
 
     Raises UsageError if the app has a weight for a queue that neither its handlers nor the settings name.
     """
-    chosen, declared = parse_queues(settings.queues), _declared_queues(app)
+    chosen, declared = parse_queues(settings.queues), queues_of(app)
     for queue in sorted(app.weights.keys() - declared - chosen.keys()):
         raise UsageError(
             f"app {app.name} has a weight for queue {queue!r}, which this worker does not serve and no handler declares "
@@ -133,8 +168,8 @@ def queue_weights(app: App, settings: Settings) -> dict[str, int]:
     return {queue: weight or 1 for queue, weight in given.items()} if len(given) > 1 and any(given.values()) else {}
 
 
-def _declared_queues(app: App) -> set[str]:
-    return {app.name, *(h.queue for h in app.handlers.values())}
+def rows_of(app: App) -> list[HandlerRow]:
+    return [HandlerRow(h.name, app.name, h.queue, h.schema, h.options) for h in app.handlers.values()]
 
 
 class Worker:
@@ -145,6 +180,7 @@ class Worker:
     ) -> None:
         self._settings = settings
         self._app = app.load()
+        refuse_green_threads()
         self._parent = parent
         self._queues = served_queues(app, parse_queues(settings.queues))
         self._weights = queue_weights(app, settings)
@@ -167,7 +203,7 @@ class Worker:
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
         """The runs of earlier memberships that ended for want of a connection, until the store knows this."""
-        self._limited = any(handler.limit for handler in app.handlers.values())
+        self._limited = any("limit" in row.options for row in self._handler_rows())
         self._clashes: set[str] = set()
         """The clashes of names that this worker has logged."""
         self._retiring = asyncio.Event()
@@ -176,7 +212,8 @@ class Worker:
         """The consumer of the queues, while this worker takes runs."""
         self._earlier_runs = 0
         """The runs that this process has executed before the current `_prefetch`."""
-        self._code = 0
+        self.code = 0
+        """The exit code."""
         self.abandoned = False
         """Whether handlers are still running that cannot be stopped."""
 
@@ -191,6 +228,7 @@ class Worker:
     async def run(self, stop: asyncio.Event) -> int:
         """Runs one membership after the other, until `stop` is set. Returns the exit code."""
         separate_forks()
+        asyncio.get_running_loop().set_default_executor(run_threads.Threads())
         if self._parent is not None and (self._settings.metrics or self._settings.replaces_processes):
             loop = asyncio.get_running_loop()
             self._parent.report(self._state, lambda: loop.call_soon_threadsafe(self._retiring.set))
@@ -203,7 +241,7 @@ class Worker:
                 await self._run(stop)
             finally:
                 await self._isolated.close()
-        return self._code
+        return self.code
 
     def _state(self) -> State:
         """Returns the state for the parent. Another thread calls this."""
@@ -247,12 +285,15 @@ class Worker:
 
     async def announce(self, link: AsyncLink, member: int | None = None) -> None:
         """Announces this worker's handlers, limits and queues to the store. Logs handler names that other apps also use."""
-        store, rows = self._store, self._handler_rows()
+        store, apps = self._store, apps_in(self._app)
         announce = partial(store.declare, member) if isinstance(store, WorkerLimits) else store.announce
-        for clash in await link.run(announce(rows, self._queues)):
-            if str(clash) not in self._clashes:
-                self._clashes.add(str(clash))
-                log.warning("%s", clash)
+        undeclared = set(self._queues) - queues_of(self._app)
+        for app in apps:
+            own = queues_of(app) | (undeclared if app is apps[0] else set())
+            for clash in await link.run(announce(rows_of(app), [queue for queue in self._queues if queue in own])):
+                if str(clash) not in self._clashes:
+                    self._clashes.add(str(clash))
+                    log.warning("%s", clash)
 
     async def _declare(self, member: int) -> None:
         """Announces the handlers as this member, and applies their limits to the runs of claims that raced with that."""
@@ -261,7 +302,7 @@ class Worker:
             await self._end_link.run(self._store.limits(EnforceLimits()))
 
     def _handler_rows(self) -> list[HandlerRow]:
-        return [HandlerRow(h.name, self._app.name, h.queue, h.schema, h.options) for h in self._app.handlers.values()]
+        return [row for app in apps_in(self._app) for row in rows_of(app)]
 
     async def _announce_again(self, member: int) -> None:
         """Repeats the announcement, because the store forgets handlers that no worker has announced for a while."""
@@ -310,6 +351,7 @@ class Worker:
             stats=self._stats,
             pools=self._pools,
             weights=self._weights,
+            pick=picker(self._app),
         )
         heart = WorkerHeartbeat(
             store,
@@ -346,7 +388,7 @@ class Worker:
             pipeline.drop()
             # The remaining ends are still sent to the store, which rejects those of runs that have another worker.
             await until(lambda: pipeline.written and not pipeline.executor.ending, 2.0)
-            self.abandoned = self.abandoned or pipeline.executor.busy
+            self.abandoned = self.abandoned or pipeline.executor.busy or bool(run_threads.stuck(0))
             ending.cancel()
             await asyncio.wait([ending])
             await asyncio.to_thread(heart.stop)
@@ -414,9 +456,9 @@ class Worker:
         If there are more of them than slots, the process exits for its supervisor to replace it.
         """
         pipeline.executor.give_up_overdue()
-        if len(pipeline.executor.stuck) > self._settings.concurrency:
-            log.critical("%s handlers do not end: draining and exiting", len(pipeline.executor.stuck))
-            self._code = 1
+        if (stuck := max(len(pipeline.executor.stuck), run_threads.stuck(PATIENCE))) > self._settings.concurrency:
+            log.critical("%s handlers do not end: draining and exiting", stuck)
+            self.code = 1
             stop.set()
 
     async def _guard(self, pipeline: Pipeline) -> None:
@@ -449,19 +491,21 @@ class Worker:
     def _report(self, trust: Trust, pipeline: Pipeline, *, final: bool = False) -> Mapping[str, Any]:
         """Returns the figures with those of each handler and queue."""
         trends = self._stats.trends.packed(final=final)
-        return {**self._figures(trust, pipeline), "trends": {"app": self._app.name, **trends}}
+        others = {name: app.name for app in apps_in(self._app)[1:] for name in app.handlers}
+        apps = {"app": self._app.name, **({"apps": others} if others else {})}
+        return {**self._figures(trust, pipeline), "trends": {**apps, **trends}}
 
     def _figures(self, trust: Trust, pipeline: Pipeline) -> Mapping[str, Any]:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
-        stuck = [attempt.handler.is_async for attempt in pipeline.executor.stuck.copy()]
+        coroutines = pipeline.executor.stuck_coroutines
         problems = {
             "lease": not trust.valid,
             "broker": not (self._consumer.up and self._publisher.up),
             "foreign_vhost": self._publisher.foreign,
             "broker_blocked": self._publisher.blocked,
             "unknown_handler": pipeline.unknown,
-            "stuck_threads": False in stuck,
-            "stuck_coroutines": True in stuck,
+            "stuck_threads": len(pipeline.executor.stuck) > coroutines or run_threads.stuck(PATIENCE),
+            "stuck_coroutines": coroutines,
         }
         self._stats.set("degraded", [name for name, present in problems.items() if present])
         self._stats.set("running", len(pipeline.running))

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import time
+from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
+from rota.sched.handlers.several_apps import apps_in, picker
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import NO_POLICY, Policy
@@ -17,8 +19,11 @@ from rota.workers.attempt import Attempt, DeliveredRun
 from rota.workers.breaker_reports import Outcomes
 from rota.workers.group_commit import end_alone
 from rota.workers.judge_attempt import judge
+from rota.workers.turns import Turns
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
     from rota.sched.client.client import Client
     from rota.sched.handlers.app import App
     from rota.sched.model.attempts import Dispatch, End, Standing
@@ -32,30 +37,54 @@ class Trusted:
     valid = True
 
 
+class ByWeights:
+    """Puts the runs of a sandbox in the order in which a busy worker would start them."""
+
+    def __init__(self, weights: Mapping[str, int]) -> None:
+        self._weights, self._turns = dict(weights), Turns(weights)
+        self._waiting: defaultdict[str, deque[Dispatch]] = defaultdict(deque)
+
+    def next(self, claim: Callable[[], Sequence[Dispatch]]) -> list[Dispatch]:
+        """Claims all that is due, and returns the run whose turn it is. Empty if none waits."""
+        while dispatches := claim():
+            for dispatch in dispatches:
+                self._waiting[dispatch.queue].append(dispatch)
+        if self._waiting.keys() - self._weights.keys():
+            self._weights = dict.fromkeys(self._waiting, 1) | self._weights
+            self._turns = Turns(self._weights)
+        turns, _ = self._turns.deal(1, {queue: len(runs) for queue, runs in self._waiting.items()})
+        return [self._waiting[queue].popleft() for queue in turns]
+
+
 class SimulatedWorker:
     """A worker of `app` that has joined the store of `client`. Without `limits`, it declares none. `pools` commit its writes."""
 
     def __init__(self, client: Client, app: App, *, limits: bool = True, pools: Pools | None = None) -> None:
         self._run, self._store, self._pools = client.run, client.store, pools
         self.app, self._limits = app, limits
-        self.queues = sorted({handler.queue for handler in app.handlers.values()})
+        self.queues = self._queues_of(app)
         self._declare(None)
         self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
         self._outcomes = Outcomes(f"worker {self.member}")
         self.announce()
-        if limits and any(handler.limit for handler in app.handlers.values()):
+        if limits and any(handler.limit for each in apps_in(app) for handler in each.handlers.values()):
             self._run(self._store.limits(EnforceLimits()))
 
     def announce(self) -> None:
         """Announces the handlers. The store forgets those that no worker has announced for a while."""
         self._declare(self.member)
 
+    @staticmethod
+    def _queues_of(app: App) -> list[str]:
+        return sorted({handler.queue for each in apps_in(app) for handler in each.handlers.values()})
+
     def _declare(self, member: int | None) -> None:
-        rows = []
-        for handler in self.app.handlers.values():
-            options = {name: value for name, value in handler.options.items() if self._limits or name != "limit"}
-            rows.append(HandlerRow(handler.name, self.app.name, handler.queue, handler.schema, options))
-        self._run(cast("WorkerLimits", self._store).declare(member, rows, self.queues))
+        for app in apps_in(self.app):
+            rows = []
+            for handler in app.handlers.values():
+                options = {name: value for name, value in handler.options.items() if self._limits or name != "limit"}
+                rows.append(HandlerRow(handler.name, app.name, handler.queue, handler.schema, options))
+            self._run(cast("WorkerLimits", self._store).declare(member, rows, self._queues_of(app)))
 
     def beat(self) -> None:
         """Sends a heartbeat."""
@@ -75,7 +104,7 @@ class SimulatedWorker:
         (run,) = begins.begun
         delivered = DeliveredRun(None, Work(*key, message.dispatch), key, message.queue, 0.0)
         policy = Policy.from_json(json.loads(run.policy)) if run.policy else NO_POLICY
-        handler = self.app.handlers[run.handler]
+        handler = picker(self.app)(self.app.handlers[run.handler], message.queue)
         return Attempt(delivered, run, handler, time.monotonic(), policy, checkpoint=run.checkpoint)
 
     def end(self, attempt: Attempt, value: Any, error: BaseException | None, *, defers: bool = False) -> End:

@@ -125,7 +125,7 @@ def _reference(app: str | None) -> str | None:
 def _same_file(reference: str, app: App) -> str:
     """If the project imports the file of its app under another name, that copy has the handlers of the other modules."""
     module, _, attribute = reference.partition(":")
-    file = getattr(sys.modules[module], "__file__", None)
+    file = None if "," in reference else getattr(sys.modules[module], "__file__", None)
     for name, other in list(sys.modules.items()):
         if file and getattr(other, "__dict__", {}).get("__file__") == file:
             twin = getattr(other, attribute, app)

@@ -48,14 +48,17 @@ def migrate(store: str | None, *, sql: bool) -> None:
     You can safely run this command again, and on several hosts at once.
     """
     from rota.sched.store import open_store  # noqa: PLC0415
+    from rota.sched.store.common.doctor import side_effects  # noqa: PLC0415
 
     opened = open_store(common.settings("store", store=store).store)
     if sql:
         statements = opened.migration_sql()
-        output.report({"sql": statements}, statements)
+        output.report({"sql": statements}, statements, write=output.exactly)
     else:
         version, url = opened.migrate(), opened.masked_url
         output.report({"store": url, "version": version}, f"{url} is at version {version}")
+        for warning in side_effects(opened):
+            output.complain(f"warning: {warning.text}: {warning.remedy}")
 
 
 @command(
@@ -88,6 +91,7 @@ def scheduler(**options: Any) -> None:
     "rota worker billing:app",
     "rota worker billing:app --queue mail --concurrency 50 --processes 2",
     "rota worker billing:app --queue urgent:8 --queue bulk:1",
+    "rota worker billing:app mailer:app",
     "rota worker billing:app --max-memory 500MB",
     options={
         **MEMBER,
@@ -101,24 +105,27 @@ def scheduler(**options: Any) -> None:
     },
 )
 def worker(
-    app: Annotated[str | None, typer.Argument(metavar="MODULE:app", help="The app to run. Default: ROTA_APP.")] = None,
+    app: Annotated[
+        list[str] | None, typer.Argument(metavar="MODULE:app...", help="The apps to run. Default: ROTA_APP.")
+    ] = None,
     queue: Queues = None,
     **options: Any,
 ) -> None:
-    """Run a worker for an app.
+    """Run a worker for one app or several.
 
     It runs until SIGTERM or SIGINT, then finishes its runs. It logs to stderr, with --json as JSON lines.
     """
     need_unix("`rota worker`")
     queues = tuple(queue or ()) or None
-    settings = _start("store", "broker", "app", app=app, queues=queues, **options)
-    from rota.workers.service import queue_weights, run_worker  # noqa: PLC0415
+    settings = _start("store", "broker", "app", app=",".join(app) if app else None, queues=queues, **options)
+    from rota.workers.service import queue_weights, refuse_green_threads, run_worker  # noqa: PLC0415
     from rota.workers.worker_processes import run_children  # noqa: PLC0415
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
     loaded = _load(settings)
     if settings.processes > 1 or settings.replaces_processes:
         queue_weights(loaded, settings)  # an error is reported once, and not by each process
+        refuse_green_threads()
         raise typer.Exit(run_children(settings, partial(work, prepare)))
     raise typer.Exit(run_worker(settings, loaded, prepare))
 

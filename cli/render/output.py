@@ -78,6 +78,11 @@ def say(*lines: str) -> None:
         sys.stdout.write("".join(map(_as_line, lines)))
 
 
+def exactly(text: str) -> None:
+    """Prints Rota's own text for a program, without any change."""
+    sys.stdout.write(text)
+
+
 def complain(text: str) -> None:
     """Prints a line to stderr."""
     sys.stderr.write(_as_line(f"rota: {text}"))

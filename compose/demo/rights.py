@@ -45,6 +45,16 @@ def grant(db: psycopg.Connection) -> None:
     db.execute("grant select, insert on demo_effect, demo_plain, demo_seen, demo_part to rota_worker")
 
 
+def connect(url: str) -> psycopg.Connection:
+    """The administrator of a volume from version 0.3.0 or earlier is named rota."""
+    try:
+        return psycopg.connect(url)
+    except psycopg.OperationalError as error:
+        if '"admin"' not in str(error):
+            raise
+    return psycopg.connect(url, user="rota")
+
+
 if __name__ == "__main__":
-    with psycopg.connect(os.environ["ROTA_STORE"]) as connection:
+    with connect(os.environ["ROTA_STORE"]) as connection:
         {"create": create, "grant": grant}[sys.argv[1]](connection)

@@ -29,6 +29,7 @@ def applying(store: Store, app: App, by: str, *, prune: bool, dry_run: bool) -> 
     Raises Conflict if a name belongs to another schedule. After an error, nothing has changed.
     """
     from rota.sched.handlers.app import App  # noqa: PLC0415 - most clients need no handlers
+    from rota.sched.handlers.several_apps import apps_in  # noqa: PLC0415 - as above
 
     if not isinstance(app, App):
         raise UsageError(f"app is {quoted(app)}: give a rota.App")
@@ -37,8 +38,10 @@ def applying(store: Store, app: App, by: str, *, prune: bool, dry_run: bool) -> 
     tried: list[Applied] = []
 
     def steps() -> Steps[list[Applied]]:
-        jobs = [_job(app, name) for name in app.schedules]
-        done = yield from apply_schedules(cast("Applying", store), app.name, jobs, by, prune=prune)
+        done = []
+        for own in apps_in(app):
+            jobs = [_job(own, name) for name in own.schedules]
+            done += yield from apply_schedules(cast("Applying", store), own.name, jobs, by, prune=prune)
         if not tried or any(each.what != "left" for each in done):  # else an earlier try has lost only its answer
             tried[:] = done
         return list(tried)

@@ -90,7 +90,7 @@ class Base:
     def open(cls, store_url: str, name: str | None = None, *, timeout: Duration = PATIENCE) -> Self:
         """Creates a client for a store. It connects with its first request.
 
-            with Client.open("postgresql://rota:secret@127.0.0.1/rota") as client:
+            with Client.open("postgresql://app:secret@127.0.0.1/app") as client:
                 client.submit(send_invoice.call(invoice_id=7))
 
         Args:

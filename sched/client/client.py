@@ -64,7 +64,8 @@ class Requests(ReadMethods, WriteMethods):
 class Client(Requests, Blocking):
     """A client for submitting and managing jobs. `Client.open` creates one.
 
-    Threads can share a client: it sends one request at a time. After a fork, the child process opens its own connection.
+    Threads can share a client. They take turns on one connection, and open more, up to 32, while requests wait for locks or
+    keys. After a fork, the child process opens its own connection.
     If a proxy or a restart has closed the connection, the next request opens a new one.
     """
 
@@ -104,7 +105,7 @@ class Client(Requests, Blocking):
 class AsyncClient(Requests, Awaited):
     """The asyncio version of `Client`. It has the same methods, which have to be awaited. Read lists with `async for`.
 
-        async with AsyncClient.open("postgresql://rota:secret@127.0.0.1/rota") as client:
+        async with AsyncClient.open("postgresql://app:secret@127.0.0.1/app") as client:
             await client.submit(send_invoice.call(invoice_id=7))
 
     Tasks can share a client, but it belongs to one event loop. After a fork, the child process opens its own connection.

@@ -17,7 +17,7 @@ from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import check_url
 from rota.sched.client.client import AsyncClient, Client
-from rota.sched.handlers.context import current_run
+from rota.sched.handlers.context import REPORTING, current_run
 from rota.sched.store import open_store
 from rota.sched.store.shared_links import ThreadedLink
 
@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 
 class Clients(NamedTuple):
-    """Two clients with one connection. Every thread, forked process and event loop can use them."""
+    """Two clients that share their connections. Every thread, forked process and event loop can use them."""
 
     blocking: Client
     awaited: AsyncClient
@@ -137,7 +137,7 @@ def _way(call: Call, connection: object | None) -> Context | _Framework | None:
     """What takes the job in place of the default client."""
     if connection is not None:
         return None
-    own, run = None if _process.sandboxes else _own_store(call.app), current_run()
+    own, run = None if _process.sandboxes else _own_store(call.app), None if REPORTING.get() else current_run()
     if run is not None and own in {None, _process.store, _own_store(getattr(run, "app", None))}:
         return _process.framework if _process.framework and _process.framework.joins(run) else run
     return None if own or _process.sandboxes else _process.framework

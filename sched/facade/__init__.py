@@ -9,7 +9,7 @@ Define handlers on an `App`, and submit jobs to them with a `Client`:
     @app.handler(queue="mail", timeout="60s")
     def send_invoice(ctx: Context, invoice_id: int) -> None: ...
 
-    with Client.open("postgresql://rota:secret@127.0.0.1/rota") as client:
+    with Client.open("postgresql://app:secret@127.0.0.1/app") as client:
         client.submit(send_invoice.call(invoice_id=7), after("5m"))
 
 Importing `rota` opens no connection and reads no environment variables. Each name is imported on first use, so a module of

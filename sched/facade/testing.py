@@ -28,8 +28,9 @@ from contextlib import AsyncExitStack, contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import rfc3339, seconds, utc
@@ -41,18 +42,19 @@ from rota.sched.handlers.app import App
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
-from rota.sched.store.transaction import Steps, transaction
-from rota.workers import event_loop, failure_log
+from rota.sched.store.transaction import Steps, Transaction, transaction
+from rota.workers import event_loop, failure_log, idle_loops
 from rota.workers.attempt import Attempt
 from rota.workers.call_handler import Origin
 from rota.workers.connection_pools import Pools
 from rota.workers.context import RunContext
 from rota.workers.judge_attempt import judge
-from rota.workers.simulated import SimulatedWorker, Trusted
+from rota.workers.simulated import ByWeights, SimulatedWorker, Trusted
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine, Iterator
+    from collections.abc import Callable, Coroutine, Iterator
     from contextlib import AbstractContextManager
     from contextvars import Context as Variables
     from typing import Self
@@ -61,6 +63,8 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, Dispatch, End
 
 __all__ = ["Ran", "Sandbox"]
+
+T = TypeVar("T")
 
 ENDLESS = 10_000
 """A call of `run_due` or `advance` fails after this many runs at the same time, because the jobs seem to submit each other."""
@@ -105,6 +109,25 @@ def _marking_ctrl_c() -> Iterator[None]:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def _in_thread(call: Callable[[], Any]) -> Any:
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(call).result()
+
+
+class _Reporting(SharedLink):
+    """A link that calls `committed` after each transaction that writes."""
+
+    def __init__(self, store: SandboxStore, committed: Callable[[], None]) -> None:
+        super().__init__(store, "client")
+        self._committed = committed
+
+    def run(self, txn: Transaction[T]) -> T:
+        value = super().run(txn)
+        if not (txn.reads or txn.dry):
+            self._committed()
+        return value
+
+
 @transaction()
 def _next_room(store: SandboxStore) -> Steps[datetime | None]:
     """The next start of a rate or end of a pause that a held run waits for."""
@@ -121,12 +144,13 @@ class Sandbox:
         app: the app whose jobs to run.
         start: the time at the beginning. Default: now.
         limits: False switches off the limits of the handlers, with their rates and breakers.
+        eager: True runs each job that is due as soon as its submit has committed, without a call of `run_due`.
     """
 
-    def __init__(self, app: App, start: datetime | None = None, *, limits: bool = True) -> None:
+    def __init__(self, app: App, start: datetime | None = None, *, limits: bool = True, eager: bool = False) -> None:
         if not isinstance(app, App):
             raise UsageError(f"app is {quoted(app)}: give a rota.App")
-        check_flags(limits=limits)
+        check_flags(limits=limits, eager=eager)
         self.app, self._limits = app.load(), limits
         self.now = datetime.now(UTC) if start is None else utc(start, "start")
         """The time of the store. `advance` moves it."""
@@ -142,21 +166,28 @@ class Sandbox:
         self._store.migrate()
         self.client = Client(self._store, "test")
         """A client for the sandbox's store, to submit, change, cancel and look at jobs."""
+        self._own_client = Client(self._store, "test")
+        self._running = threading.Lock()
+        if eager:
+            self.client._link = _Reporting(self._store, self._committed)  # noqa: SLF001 - the sandbox's own client
+            self._store.committed = self._committed
         clients = default.Clients.of(self.client)
         self.async_client = clients.awaited
         """The asyncio version of `client`. It works in every event loop."""
         self._pools = Pools(self._store, 1)
-        self._loop = asyncio.Runner()
-        self._duties = SimulatedScheduler(self.client)
+        self._loop = idle_loops.take()
+        self._duties = SimulatedScheduler(self._own_client)
         self._scheduler = self._duties.member
-        self._worker = SimulatedWorker(self.client, app, limits=limits, pools=self._pools)
+        self._worker = SimulatedWorker(self._own_client, app, limits=limits, pools=self._pools)
         self._kept_at = self.now
         self._faults: list[Fault] = []
+        self._weighted = ByWeights(app.weights) if app.weights else None
         self._hooks = AsyncExitStack()
         self._in_hooks = copy_context()
         self._hooks.enter_context(default.standing_in(app, clients))
         try:
-            self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
+            with self._running:  # as in a worker, no job runs before the hooks have started
+                self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
         except BaseException:
             self.close()
             raise
@@ -171,11 +202,12 @@ class Sandbox:
 
     def close(self) -> None:
         """Leaves the hooks of the worker, and removes the store."""
+        self._running.acquire(blocking=False)
         self._await(self._hooks.aclose(), self._in_hooks)
         self._await(self._pools.close())
-        with ThreadPoolExecutor(1) as thread:  # as in `_await`
-            thread.submit(self._loop.close).result()
+        idle_loops.give_back(self._loop)
         self.client.close()
+        self._own_client.close()
         self._store.close()
         self._folder.cleanup()
 
@@ -183,15 +215,24 @@ class Sandbox:
 
     def run_due(self) -> list[Ran]:
         """Runs everything that is due now, and what it submits. Returns the attempts."""
-        before = len(self.runs)
-        while dispatches := self._duties.claim():
-            for dispatch in dispatches:
-                self._run(dispatch)
-            if len(self.runs) - before > ENDLESS:
-                raise RotaError(
-                    f"more than {ENDLESS} runs at {rfc3339(self.now)}: do the jobs submit each other without end?"
-                )
+        before, outermost = len(self.runs), self._running.acquire(blocking=False)
+        try:
+            while dispatches := self._weighted.next(self._duties.claim) if self._weighted else self._duties.claim():
+                for dispatch in dispatches:
+                    self._run(dispatch)
+                if len(self.runs) - before > ENDLESS:
+                    raise RotaError(
+                        f"more than {ENDLESS} runs at {rfc3339(self.now)}: do the jobs submit each other without end?"
+                    )
+        finally:
+            if outermost:
+                self._running.release()
         return self.runs[before:]
+
+    def _committed(self) -> None:
+        """Follows each commit of an eager sandbox. The jobs of a handler wait for its end."""
+        if not self._running.locked():
+            self.run_due()
 
     def advance(self, duration: float | str | timedelta) -> list[Ran]:
         """Moves the clock, and runs each job when it is due and its limits have room. Returns the attempts."""
@@ -231,7 +272,8 @@ class Sandbox:
 
     def _next_due(self) -> datetime | None:
         """The time when a job is due, or a limit has room. None if all runs that are left wait for a user."""
-        due, room = self.client.run(self._store.next_due()), self.client.run(_next_room(self._store))
+        run = self._own_client.run
+        due, room = run(self._store.next_due()), run(_next_room(self._store))
         return min(filter(None, (datetime.fromisoformat(due) if due else None, room)), default=None)
 
     def transaction(self) -> AbstractContextManager[sa.Connection]:
@@ -272,11 +314,15 @@ class Sandbox:
         variables = copy_context()
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)
-        variables = Origin(variables, lambda _, coroutine: self._await(coroutine)).copy()
+        attempt.variables = variables = Origin(variables, lambda _, coroutine: self._await(coroutine)).copy()
+        ctx = RunContext(attempt, self._pools, Trusted())  # type: ignore[arg-type]
+        call: Any = partial(variables.run, ctx.call)
         try:
             with _marking_ctrl_c():
-                value = variables.run(RunContext(attempt, self._pools, Trusted()).call)  # type: ignore[arg-type]
-                return (self._await(value, variables) if attempt.handler.is_async else value), None
+                if attempt.in_loop:
+                    return self._await(call(), variables), None
+                in_async_test = asyncio._get_running_loop() is not None  # noqa: SLF001 - documented for event loops
+                return (_in_thread(call) if in_async_test else call()), None
         except Interrupted:
             raise KeyboardInterrupt from None
         except (Exception, SystemExit, KeyboardInterrupt, asyncio.CancelledError) as error:  # noqa: BLE001 - not `pytest.fail`
@@ -285,14 +331,13 @@ class Sandbox:
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:
         """Runs a coroutine in a thread of its own, because the test itself may run in an event loop."""
         variables = copy_context() if variables is None else variables
-        with ThreadPoolExecutor(1) as thread:
-            return thread.submit(event_loop.run_in, self._loop, coroutine, variables).result()
+        return _in_thread(partial(event_loop.run_in, self._loop, coroutine, variables))
 
     def _lose_worker(self, end: End) -> End:
         """The worker is gone, and another one takes its place."""
         self._worker.leave()
         self._duties.sweep()
-        self._worker = SimulatedWorker(self.client, self.app, limits=self._limits, pools=self._pools)
+        self._worker = SimulatedWorker(self._own_client, self.app, limits=self._limits, pools=self._pools)
         return end._replace(spoiled=False) if end.kind == "completed" else end._replace(kind="lost")  # type: ignore[arg-type]
 
     def _ran(self, begun: Begun, at: datetime, outcome: str, end: End, error: BaseException | None) -> Ran:

@@ -102,7 +102,7 @@ def _own_name(schedule: Callable[P, None]) -> Callable[P, None]:
 
 
 class App:
-    """A set of handlers. A worker serves one app: `rota worker billing:app`.
+    """A set of handlers. A worker serves one app or several: `rota worker billing:app`.
 
         app = App("billing")
 

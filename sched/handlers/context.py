@@ -222,6 +222,8 @@ class Context(Protocol):
 
 CURRENT: ContextVar[Context | None] = ContextVar("run", default=None)
 """The context of the handler that is running in this thread or task. Tasks that a handler starts inherit it."""
+REPORTING = ContextVar("reporting", default=False)
+"""True while Rota logs the end of the current run. A job that a log handler submits then is no part of that run."""
 
 
 def current_run() -> Context | None:

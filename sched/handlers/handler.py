@@ -44,6 +44,7 @@ from rota.sched.model.policy import Retry, given, positive
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from contextlib import AbstractContextManager
     from datetime import timedelta
 
     from rota.sched.handlers.context import Context
@@ -95,6 +96,8 @@ class Handler(Generic[P, R]):
         self.limit = limit
         self.on_dead = on_dead
         self.app: Owner | None = None
+        self.thread_hook: Callable[[], AbstractContextManager[object]] | None = None
+        """A framework's hook for what belongs to a thread. With it, each run has a thread, also that of an async handler."""
         self.hooks: list[Hook] = []
         """The hooks of the app around its runs."""
         self.is_async = inspect.iscoroutinefunction(called(function))

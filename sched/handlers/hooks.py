@@ -20,11 +20,9 @@ class Hook:
 
     where: the decorator, for error messages.
     takes: the names of the arguments that the hook receives.
-    in_each_thread: if a sync handler returns a coroutine, enter the hook again in the event loop.
     """
 
-    def __init__(self, function: Callable[..., Any], where: str, *takes: str, in_each_thread: bool = False) -> None:
-        self.in_each_thread = in_each_thread
+    def __init__(self, function: Callable[..., Any], where: str, *takes: str) -> None:
         self.is_async = inspect.isasyncgenfunction(called(function))
         if not (self.is_async or inspect.isgeneratorfunction(called(function))):
             raise UsageError(f"{where}: {quoted(function)} is not a generator function: give it one `yield`")

@@ -12,6 +12,7 @@ from typing import (
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.app import App
+from rota.sched.handlers.several_apps import together
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -20,8 +21,23 @@ if TYPE_CHECKING:
 def load_app(reference: str) -> App:
     """Imports the module in `module:attribute` and returns its App. The current directory is on the import path.
 
-    Raises UsageError if the module cannot be imported or has no such App. The module's own error is the cause.
+    Commas separate several apps. Raises UsageError if a module cannot be imported or has no such App. Its own error is the cause.
     """
+    return together([_load(each.strip()) for each in reference.split(",")])
+
+
+def _load(reference: str) -> App:
+    app = find_app(reference)
+    try:
+        return app.load()
+    except UsageError:
+        raise
+    except Exception as error:
+        raise _failed(reference, "importing the modules of its `discover`", error) from error
+
+
+def find_app(reference: str) -> App:
+    """Like `load_app` for one app, but imports only the module that the reference names."""
     module_name, mark, attribute = reference.partition(":")
     if not (module_name and mark and attribute) or module_name.startswith("."):
         raise UsageError(
@@ -30,12 +46,7 @@ def load_app(reference: str) -> App:
     module = _import(module_name, reference)
     app = getattr(module, attribute, None)
     if isinstance(app, App):
-        try:
-            return app.load()
-        except UsageError:
-            raise
-        except Exception as error:
-            raise _failed(reference, "importing the modules of its `discover`", error) from error
+        return app
     found = f"has a {type(app).__name__} there" if hasattr(module, attribute) else "has no such attribute"
     apps = [name for name, value in vars(module).items() if isinstance(value, App)]
     remedy = f"did you mean {module_name}:{apps[0]}?" if apps else f"put {attribute} = App({module_name!r}) there"

@@ -52,7 +52,7 @@ class Settings:
     """
 
     store: str = field(default="", repr=False)
-    """URL of the store, such as `postgresql://rota:secret@127.0.0.1:5432/rota`."""
+    """URL of the store, such as `postgresql://app:secret@127.0.0.1:5432/app`."""
     broker: str = field(default="", repr=False)
     """URL of RabbitMQ, such as `amqp://rota:secret@127.0.0.1:5672/vhost`. `amqps://` uses TLS."""
     broker_password: str = field(default="", repr=False)
@@ -60,7 +60,7 @@ class Settings:
     namespace: str = ""
     """Part of the names of all exchanges and queues. With different namespaces, several stores can share a vhost."""
     app: str = ""
-    """The app that a worker runs, as `MODULE:ATTRIBUTE`, such as `billing:app`."""
+    """The app that a worker runs, as `MODULE:ATTRIBUTE`, such as `billing:app`. Commas separate several apps."""
     lease: float = 15.0
     """Schedulers declare a member dead after this time without a heartbeat, and give its runs to other workers."""
     beat: float = 5.0
@@ -188,7 +188,7 @@ class Settings:
 
 
 _EXAMPLES = {
-    "store": "postgresql://rota:secret@127.0.0.1:5432/rota, or start `rota dev` in this folder",
+    "store": "postgresql://app:secret@127.0.0.1:5432/app, or start `rota dev` in this folder",
     "broker": "amqp://rota:secret@127.0.0.1:5672/",
     "app": "billing:app",
 }

@@ -147,7 +147,7 @@ def handler_figures(
         for name, slots in _unpack(report.get("handlers")).items():
             for at, *pairs in slots:
                 if at > minute - DAY - HOUR / 2:
-                    parts = counted.setdefault((report["app"], name), {})
+                    parts = counted.setdefault((report.get("apps", {}).get(name, report["app"]), name), {})
                     key = at + SLOT / 2 > minute - HOUR, max(0, int(minute // HOUR) - at // HOUR)
                     counts = parts.get(key) or parts.setdefault(key, Counter())
                     for number, n in zip(pairs[::2], pairs[1::2], strict=True):

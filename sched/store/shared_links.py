@@ -1,6 +1,9 @@
 """Links that users' code can share: between threads or tasks, and across a fork. They work with every store.
 
-Each process gets its own link. A child keeps a reference to the link of its parent, and neither uses nor closes it.
+Requests take turns on one link. But one of them may wait for a user's lock or key, for as long as that user likes. So if no link has
+become free for SHARE_SECONDS, the next request opens another. Only one link stays open when they are idle.
+
+Each process gets its own links. A child keeps a reference to those of its parent, and neither uses nor closes them.
 """
 
 from __future__ import annotations
@@ -10,7 +13,9 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from rota.sched.base.errors import Unreachable
@@ -23,6 +28,9 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Transaction
 
 T = TypeVar("T")
+
+SHARE_SECONDS = 0.1
+MOST_LINKS = 32
 
 
 class _PerProcess(Generic[T]):
@@ -37,30 +45,86 @@ class _PerProcess(Generic[T]):
         return self._made.get(pid) or self._made.setdefault(pid, self._make())
 
 
+class _Links(Generic[T]):
+    """The links of a process. Only one caller at a time may use this."""
+
+    def __init__(self, make: Callable[[], T]) -> None:
+        self._make = make
+        self._idle: list[T] = []
+        self._busy: dict[int, float] = {}
+        """Since when each link has had its request."""
+        self._closing: set[int] = set()
+
+    def take(self) -> T | None:
+        """A link for a request. None if the request has to wait."""
+        now, busy = time.monotonic(), self._busy
+        if not self._idle and busy and (len(busy) >= MOST_LINKS or now < max(busy.values()) + SHARE_SECONDS):
+            return None
+        link = self._idle.pop() if self._idle else self._make()
+        busy[id(link)] = now
+        return link
+
+    def give_back(self, link: T) -> bool:
+        """Returns False if the caller has to close the link."""
+        del self._busy[id(link)]
+        if kept := not self._idle and id(link) not in self._closing:
+            self._idle.append(link)
+        self._closing.discard(id(link))
+        return kept
+
+    def close(self) -> list[T]:
+        """Returns the links that the caller has to close. The busy ones follow when they come back."""
+        idle, self._idle, self._closing = self._idle, [], set(self._busy)
+        return idle
+
+
 class SharedLink:
-    """A link for many threads. Their transactions run one after the other, and the wait counts towards `seconds`."""
+    """A link for many threads. The wait for a turn counts towards `seconds`."""
 
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self.seconds = seconds
-        self._own = _PerProcess(lambda: (store.link(purpose, seconds), threading.Lock()))
+        make = partial(store.link, purpose, seconds)
+        self._own = _PerProcess(lambda: (_Links(make), threading.Lock(), threading.Condition()))
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
-        link, lock = self._own.get()
-        if not lock.acquire(blocking=False):
-            txn = replace(txn, deadline=min(txn.deadline, time.monotonic() + self.seconds))
-            if not lock.acquire(timeout=self.seconds):
-                raise _still_waiting()
+        (links, line, freed), began = self._own.get(), time.monotonic()
+        if not line.acquire(timeout=self.seconds):
+            raise _still_waiting()
         try:
-            return link.run(txn)
+            with freed:
+                while (link := links.take()) is None:
+                    freed.wait(_pause(began + self.seconds))
         finally:
-            lock.release()
+            line.release()
+        try:
+            return link.run(_since(began, self.seconds, txn))
+        finally:
+            with freed:
+                kept = links.give_back(link)
+                freed.notify()
+            if not kept:
+                link.close()
 
     def close(self) -> None:
-        """Closes the connection of this process. The next `run` opens it again."""
-        link, lock = self._own.get()
-        with lock:
+        """Closes the connections of this process. The next `run` opens one again."""
+        links, _, freed = self._own.get()
+        with freed:
+            idle = links.close()
+        for link in idle:
             link.close()
+
+
+def _pause(deadline: float) -> float:
+    """The time until the first request in the line looks again. Raises Unreachable after its deadline."""
+    if (left := deadline - time.monotonic()) <= 0:
+        raise _still_waiting()
+    return min(left, SHARE_SECONDS / 2)
+
+
+def _since(began: float, seconds: float, txn: Transaction[T]) -> Transaction[T]:
+    """Counts the wait of a transaction towards its time."""
+    return txn if time.monotonic() - began < 0.001 else replace(txn, deadline=min(txn.deadline, began + seconds))
 
 
 def _still_waiting() -> Unreachable:
@@ -70,11 +134,11 @@ def _still_waiting() -> Unreachable:
 
 
 class ThreadedLink:
-    """Lets the tasks of any number of event loops use a `SharedLink`, through a thread. It keeps nothing of a loop that has ended."""
+    """Lets the tasks of any number of event loops use a `SharedLink`, through threads. It keeps nothing of a loop that has ended."""
 
     def __init__(self, link: SharedLink) -> None:
         self._link = link
-        self._thread = _PerProcess(lambda: ThreadPoolExecutor(1, "rota-client"))
+        self._thread = _PerProcess(lambda: ThreadPoolExecutor(MOST_LINKS, "rota-client"))
 
     async def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
@@ -95,12 +159,27 @@ class SharedAsyncLink:
     """The asyncio twin, for many tasks."""
 
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
-        self._own = _PerProcess(lambda: store.async_link(purpose, seconds))
+        self._seconds, self._freed = seconds, asyncio.Event()
+        make = partial(store.async_link, purpose, seconds)
+        self._own = _PerProcess(lambda: (_Links(make), asyncio.Lock()))
 
     async def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
-        return await self._own.get().run(txn)
+        (links, line), began = self._own.get(), time.monotonic()
+        async with line:  # those in front have earlier deadlines
+            while (link := links.take()) is None:
+                self._freed = asyncio.Event()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_pause(began + self._seconds)):
+                        await self._freed.wait()
+        try:
+            return await link.run(_since(began, self._seconds, txn))
+        finally:
+            self._freed.set()
+            if not links.give_back(link):
+                await link.close()
 
     async def close(self) -> None:
-        """Closes the connection of this process. The next `run` opens it again."""
-        await self._own.get().close()
+        """Closes the connections of this process. The next `run` opens one again."""
+        for link in self._own.get()[0].close():
+            await link.close()

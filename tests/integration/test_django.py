@@ -119,7 +119,8 @@ def test_a_run_works_after_the_server_has_closed_djangos_connection(shop):
                 for name in handlers:
                     (first, _), (second, _) = shop.history(name)
                     assert first == second, "the connection stays open between runs"
-                    assert shop.value("select pg_terminate_backend(%s, 10000)", first)
+                for backend in {shop.history(name)[0][0] for name in handlers}:
+                    assert shop.value("select pg_terminate_backend(%s, 10000)", backend)
     for name in handlers:
         runs = shop.history(name)
         assert [attempt for _, attempt in runs] == [1, 1, 1]

@@ -60,12 +60,15 @@ def empty(request, tmp_path):
 
 
 def test_migrate_creates_the_tables_and_catches_up_with_later_releases(empty):
+    assert "need `manage.py migrate`" in empty.manage("migrate", "--check", code=1)
     assert "Rota's tables are at version" in empty.manage("migrate")
+    empty.manage("migrate", "--check")
     if empty.url:
         empty.sql("drop schema rota cascade")
         empty.manage("migrate")
     else:
         empty.sql("update rota_migration set version_num = '0002'")
+        assert "at version 0002" in empty.manage("migrate", "--check", code=1)
         empty.manage("migrate")
         assert empty.sql("select version_num from rota_migration") > ["0002"]
     assert "partitions" in empty.manage("rota", "status", "--json")
@@ -75,6 +78,8 @@ def test_migrate_creates_the_tables_and_catches_up_with_later_releases(empty):
 def test_migrate_goes_on_if_the_user_may_not_migrate_rotas_tables(store_url, tmp_path):
     setting = json.dumps({"STORE": trust.as_role("worker", store_url)})
     till = Till(tmp_path, store_url)
+    assert "Rota's tables are at version" in till.manage("migrate", TILL_ROTA=setting), "there is nothing to do"
+    till.sql("update rota.migration set version_num = '0203'")
     assert "Run `rota migrate` as their owner" in till.manage("migrate", "--run-syncdb", TILL_ROTA=setting)
     assert till.entries() == []
 
@@ -126,6 +131,50 @@ def test_a_store_of_its_own_gets_jobs_only_outside_transactions(tmp_path):
 )
 def test_the_system_check_gives_the_remedy_for_a_setting(tmp_path, setting, remedy):
     assert remedy in Till(tmp_path, "postgresql://127.0.0.1:1/till").manage("check", TILL_ROTA=json.dumps(setting))
+
+
+@pytest.mark.parametrize(
+    ("change", "warning"),
+    [
+        ('DATABASES["other"]["ATOMIC_REQUESTS"] = True', "even if 'other' rolls back"),
+        ('DATABASES["default"]["OPTIONS"]["pool"] = {"max_size": 15}', "has 15 connections, but a worker has 16"),
+        ('DATABASES["default"] |= {"ATOMIC_REQUESTS": True, "OPTIONS": {"pool": {"min_size": 16}}}', "no issues"),
+    ],
+)
+def test_the_system_check_warns_of_databases_that_do_not_fit(tmp_path, change, warning):
+    (tmp_path / "more.py").write_text(f"from django_till.settings import *\n{change}")
+    till = Till(tmp_path, "postgresql://127.0.0.1:1/till")
+    assert warning in till.manage("check", "--settings", "more", "--pythonpath", str(tmp_path))
+
+
+def test_the_common_options_of_django_can_stand_anywhere(tmp_path):
+    (tmp_path / "more.py").write_text("from django_till.settings import *\nROTA['CONCURRENCY'] = 7")
+    words = (
+        "--skip-checks",
+        "config",
+        "--settings=more",
+        "-v",
+        "0",
+        "--json",
+        "--pythonpath",
+        str(tmp_path),
+        "--no-color",
+    )
+    assert json.loads(Till(tmp_path).manage("rota", *words, "--traceback"))["concurrency"] == 7
+
+
+def test_the_project_serves_the_app_of_an_installed_package(tmp_path):
+    files = {
+        "mailer/__init__.py": "",
+        "mailer/jobs.py": "from rota import App\napp = App('mailer')\n@app.handler\ndef note(): return 'sent'",
+        "more.py": "from django_till.settings import *\nINSTALLED_APPS += ['mailer']",
+    }
+    (tmp_path / "mailer").mkdir()
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    code = """from rota.contrib.django.testing import Sandbox; from mailer.jobs import note
+with Sandbox(eager=True) as sandbox: print(sandbox.client.wait(note.call().submit(), 0))"""
+    assert Till(tmp_path).manage("shell", "-v0", "-c", code, "--settings=more", f"--pythonpath={tmp_path}") == "sent\n"
 
 
 def test_the_system_check_refuses_an_unknown_option_of_the_backend(tmp_path):

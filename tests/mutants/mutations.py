@@ -1123,7 +1123,7 @@ MUTATIONS = (
     Mutation(
         "success-beside-an-open-block",
         12,
-        (Edit(TRANSACTION, "attempt.pending = True,", "attempt.pending = False,"),),
+        (Edit("workers/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.unsure:"),),
         (WRITES + "test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block",),
     ),
     Mutation(

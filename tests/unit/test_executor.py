@@ -26,7 +26,7 @@ class Attempt:
     def __init__(self, call, *, is_async=False, timeout=None):
         self.call = call
         self.handler = SimpleNamespace(is_async=is_async)
-        self.timeout = timeout
+        self.timeout, self.in_loop, self.variables = timeout, is_async, None
 
 
 def handler_threads():
@@ -194,13 +194,13 @@ async def test_a_new_thread_replaces_each_stuck_one(impatient):
 
 async def test_a_worker_with_more_stuck_handlers_than_slots_stops():
     worker, stop = object.__new__(Worker), asyncio.Event()
-    worker._settings, worker._code = SimpleNamespace(concurrency=2), 0
+    worker._settings, worker.code = SimpleNamespace(concurrency=2), 0
     executor = SimpleNamespace(stuck={"one", "two"}, give_up_overdue=lambda: None)
     await worker._give_up_overdue(SimpleNamespace(executor=executor), stop)
-    assert (stop.is_set(), worker._code) == (False, 0)
+    assert (stop.is_set(), worker.code) == (False, 0)
     executor.stuck.add("three")
     await worker._give_up_overdue(SimpleNamespace(executor=executor), stop)
-    assert (stop.is_set(), worker._code) == (True, 1)
+    assert (stop.is_set(), worker.code) == (True, 1)
 
 
 def test_a_thread_that_outlives_the_event_loop_ends_quietly(monkeypatch):

@@ -20,6 +20,8 @@ nav:
           - docs/guides/hooks.md
           - docs/guides/layout.md
           - docs/guides/fastapi.md
+          - docs/guides/flask.md
+          - docs/guides/packages.md
           - docs/guides/django.md
           - docs/guides/amqp.md
           - docs/guides/testing.md

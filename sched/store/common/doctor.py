@@ -1,4 +1,4 @@
-"""Checks that every store makes for `rota doctor`. Pure."""
+"""Checks that every store makes for `rota doctor`."""
 
 from __future__ import annotations
 
@@ -17,6 +17,11 @@ NUMBER_MARGIN = 1_000_000_000
 """A repair continues this far above all known numbers. The lost part of the sequence cannot be longer."""
 LATE_EVENT = 60.0
 """`rota doctor` warns if an event has waited for longer than this many seconds."""
+
+
+def side_effects(store: object) -> list[Check]:
+    """Warnings about what the schema of a store does to the user's own tables. Only that of Postgres can do anything."""
+    return getattr(store, "side_effects", list)()
 
 
 def clash_checks(clashes: Iterable[Clash]) -> list[Check]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import time
 from pathlib import Path
+from typing import Any
 
 import sqlalchemy as sa
 from alembic import command
@@ -46,6 +47,9 @@ def upgrade(url: str) -> str:
 
 
 def _upgrade(connection: sa.Connection) -> str:
+    driver: Any = connection.connection.driver_connection
+    if driver.role:
+        driver.execute(driver.local_role())
     exists = connection.scalar(sa.text("select to_regclass('rota.migration')"))
     version = connection.scalar(sa.text(versions.VERSION)) if exists else None
     if version and version > versions.LATEST:  # the deployment went back to this release

@@ -45,12 +45,13 @@ from rota.sched.store.postgres.jobs.submit import Submits
 from rota.sched.store.postgres.reading.doctor import Doctor
 from rota.sched.store.postgres.reading.hints import Hints
 from rota.sched.store.postgres.reading.lists import Reading
+from rota.sched.store.postgres.reading.search_path import search_path_checks
 from rota.sched.store.postgres.upkeep.events import EventOutbox
 from rota.sched.store.postgres.upkeep.housekeeping import Housekeeping
 from rota.sched.store.postgres.upkeep.members import Members
 from rota.sched.store.postgres.upkeep.sweep import Sweep
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.store.transaction import Transaction, run_awaited, run_now
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -62,8 +63,9 @@ if TYPE_CHECKING:
     from rota.sched.model.edits import Change
     from rota.sched.store.base import Statements
     from rota.sched.store.common.waiters import Waiting
-    from rota.sched.store.transaction import Steps, Transaction
+    from rota.sched.store.transaction import Steps
     from rota.sched.store.user_writes import Patience, Write
+    from rota.sched.store.views import Check
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
@@ -255,6 +257,11 @@ class PostgresStore(
         with closing(self.link("migrate")) as link:
             link.run(make_history())
         return version
+
+    def side_effects(self) -> list[Check]:
+        """Warnings about what Rota's schema does to the user's own tables."""
+        with closing(self.link("migrate")) as link:
+            return link.run(Transaction("search_path", search_path_checks, pinned=False, reads=True))
 
     @staticmethod
     def migration_sql() -> str:

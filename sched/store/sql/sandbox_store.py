@@ -9,17 +9,19 @@ from __future__ import annotations
 import sqlite3
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 import sqlalchemy as sa
+from rota.sched.base.errors import UsageError
 from rota.sched.store.sql.store import SqlStore
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
 from sqlalchemy.orm import Session, scoped_session
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rota.sched.store.transaction import Steps, Transaction
     from sqlalchemy.orm import SessionTransaction
@@ -34,22 +36,27 @@ class SandboxStore(SqlStore):
     """An SQLite store in `file`, which need not survive a power failure."""
 
     durable = False
+    committed: Callable[[], None] | None = None
+    """An eager sandbox sets this. It is called after the commit of a connection that a request has used."""
 
     def __init__(self, file: Path) -> None:
         super().__init__(f"sqlite:///{file}")
         self._file = file.resolve()
         self._pending: WeakKeyDictionary[Session | sa.Connection, _Pending] = WeakKeyDictionary()
+        self._watched: WeakSet[Session | sa.Connection] = WeakSet()
 
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
         """Raises UsageError for an engine and for an async connection of SQLAlchemy, as every store does."""
         connection = connection() if _is(connection, scoped_session) else connection  # type: ignore[operator]
         if _is(connection, sa.Engine, *_AWAITED) or _is_none(connection) or self._is_own(connection):
+            self._watch(connection)
             return super().run_on(connection, txn)
         if not _is(connection, Session, sa.Connection):
-            return self.run_together([txn])
+            return self._at_once(txn)
         assert isinstance(connection, Session | sa.Connection)
         if connection not in self._pending:
             self._pending[connection] = _Pending(self, connection)
+        self._watch(connection)
         if not connection.in_transaction():
             connection.begin()
         return self._pending[connection].add(txn)
@@ -62,7 +69,36 @@ class SandboxStore(SqlStore):
         if _is(given, AsyncSession, AsyncConnection):
             answer: T = await given.run_sync(self.run_on, txn)
             return answer
-        return self.run_together([txn])
+        return self._at_once(txn)
+
+    def _at_once(self, txn: Transaction[T]) -> T:
+        answer = self.run_together([txn])
+        self._after_commit()
+        return answer
+
+    def _watch(self, connection: Any) -> None:
+        """Reports the commits of a connection. SQLAlchemy has no event after those of a `Connection`."""
+        if self.committed and _is(connection, sqlite3.Connection):
+            raise UsageError("an eager sandbox cannot see the commit of a bare connection: use one of SQLAlchemy")
+        if not (self.committed and _is(connection, Session, sa.Connection)) or connection in self._watched:
+            return
+        self._watched.add(connection)
+        if _is(connection, Session):
+            sa.event.listen(connection, "after_transaction_end", self._session_ended)
+        else:
+            connection._commit_impl = partial(self._commit, connection._commit_impl)  # noqa: SLF001
+
+    def _session_ended(self, _: Session, transaction: SessionTransaction) -> None:
+        if transaction.parent is None:
+            self._after_commit()
+
+    def _commit(self, commit: Callable[[], None]) -> None:
+        commit()
+        self._after_commit()
+
+    def _after_commit(self) -> None:
+        if self.committed:
+            self.committed()
 
     def _is_own(self, connection: Any) -> bool:
         """Whether a connection is one to the file of this store."""
@@ -89,6 +125,7 @@ class SandboxStore(SqlStore):
 
     def close(self) -> None:
         """Also drops the requests of transactions that are still open."""
+        self.committed = None
         for pending in self._pending.values():
             pending.rollback()
         super().close()

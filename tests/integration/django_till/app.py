@@ -1,5 +1,13 @@
 """The app. It imports none of its handlers."""
 
+from contextvars import ContextVar
+
 from rota import App
 
 app = App("till", inherit_tenant=True)
+REGION = ContextVar("region", default=None)
+
+
+@app.on_submit
+def carry(_):
+    return REGION.get() and {"region": REGION.get()}

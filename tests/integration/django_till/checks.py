@@ -11,11 +11,11 @@ from django.utils import timezone
 from django_tasks import default_task_backend, signals
 from django_tasks.exceptions import InvalidTaskError, TaskResultDoesNotExist
 from rota import JobRef, RunFailed, Submission, UsageError, testing
-from rota.contrib.django import submit
+from rota.contrib.django import submit, task_options
 from rota.contrib.django.testing import Sandbox
 
 from django_till import jobs, tasks
-from django_till.app import app
+from django_till.app import REGION, app
 from django_till.models import Entry
 
 
@@ -46,6 +46,21 @@ class WithoutSandbox(TestCase):
         for submit_ in (tasks.echo.enqueue, lambda: app.client.submit(jobs.note.call("a"))):
             with self.assertRaisesMessage(UsageError, 'using="other"'), transaction.atomic("other"):
                 submit_()
+
+    def test_a_transaction_on_two_databases_gets_a_warning(self):
+        with (
+            self.assertWarnsMessage(RuntimeWarning, 'using="other"'),
+            transaction.atomic("other"),
+            transaction.atomic(),
+        ):
+            jobs.note.call("a").submit()
+
+    async def test_one_leaves_nothing_of_any_client_to_the_other(self):
+        assert not (await app.async_client.submit(jobs.note.call("a"), key="async")).duplicate
+        await app.async_client.pause("async")
+        assert [job["paused"] async for job in app.async_client.jobs()] == [True]
+
+    test_the_other_leaves_nothing_either = test_one_leaves_nothing_of_any_client_to_the_other
 
     def test_the_default_client_follows_the_transaction(self):
         kept = app.client.submit(jobs.note.call("a"), key="kept")
@@ -98,6 +113,45 @@ class WithCommits(TransactionTestCase):
             jobs.everything.call().submit()
             sandbox.run_due()
         assert entries() == ["before%", "committed", "followed", "inside%", "model", "on commit", "submitted"]
+
+
+class WithSomeApps(TransactionTestCase):
+    available_apps = ("django_till",)
+
+    def test_one_leaves_no_job_to_the_other(self):
+        assert list(app.client.jobs()) == []
+        jobs.note.call("a").submit(needs=[jobs.note.call("b")])
+        app.client.cancel(jobs.note.call("a").submit(key="committed").id)
+
+    test_the_other_leaves_none_either = test_one_leaves_no_job_to_the_other
+
+
+class Eager:
+    def setUp(self):
+        self.enterContext(Sandbox(eager=True))
+
+    def test_a_job_runs_when_its_outermost_block_has_ended(self):
+        jobs.note.call("at once").submit()
+        with suppress(ValueError), transaction.atomic():
+            jobs.note.call("lost").submit()
+            raise ValueError
+        with transaction.atomic():
+            with transaction.atomic():
+                tasks.record.enqueue("later")
+            assert entries() == ["at once"]
+        assert entries() == ["at once", "later"]
+
+    async def test_an_async_test_sees_the_effect(self):
+        await jobs.in_task.call("a").asubmit()
+        assert await Entry.objects.acount() == 1
+
+
+class EagerInATestCase(Eager, TestCase):
+    pass
+
+
+class EagerWithCommits(Eager, TransactionTestCase):
+    pass
 
 
 class Handlers(TestCase):
@@ -168,6 +222,12 @@ class Tasks(TestCase):
         assert self.ended(result).return_value == [[1, [2, "Łódź"]], {"args": None}]
         assert (result.enqueued_at, result.attempts, self.sent) == (enqueued_at, 1, ["READY", "RUNNING", "SUCCESSFUL"])
         assert enqueued_at < result.started_at == result.last_attempted_at < result.finished_at
+
+    def test_a_task_gets_the_hooks_of_the_app_and_the_options_around_it(self):
+        self.addCleanup(REGION.reset, REGION.set("north"))
+        with task_options(tenant="acme", meta={"user": 7}):
+            result = tasks.context.enqueue()
+        assert self.ended(result).return_value == ["acme", {"region": "north", "user": 7}]
 
     def test_an_async_task_sees_the_data_of_the_test(self):
         jobs.write("a")

@@ -1,6 +1,7 @@
 """Tasks of `django.tasks`."""
 
 from django_tasks import task
+from rota import current_run
 from rota.contrib.django import atomic
 
 from django_till.models import Entry
@@ -43,3 +44,8 @@ def record(text):
 @task
 def broken():
     raise OSError
+
+
+@task
+def context():
+    return [current_run().tenant, current_run().meta]

@@ -8,6 +8,6 @@ The keys of `ROTA` are those of the environment variables `ROTA_*`, and `DATABAS
 
 from rota.contrib.django.config import setting
 from rota.contrib.django.handler_transaction import atomic
-from rota.contrib.django.submitting import submit
+from rota.contrib.django.submitting import submit, task_options
 
-__all__ = ["atomic", "setting", "submit"]
+__all__ = ["atomic", "setting", "submit", "task_options"]

@@ -6,9 +6,9 @@ from django.apps import AppConfig
 from django.core import checks
 from django.db import connections
 from django.db.backends.signals import connection_created
-from django.db.models.signals import post_migrate, pre_migrate
+from django.db.models.signals import pre_migrate
 from rota.contrib.django import clients, config, submitting, tables, watch_writes
-from rota.contrib.django.checks import check_backends, check_settings
+from rota.contrib.django.checks import check_backends, check_databases, check_settings
 from rota.sched.client import default
 
 
@@ -22,9 +22,11 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         """Opens no connection, and imports no handlers."""
         config.remember_databases()
         checks.register(check_settings)
+        checks.register(check_databases)
         checks.register(check_backends)
         pre_migrate.connect(tables.migrate, sender=self)
-        post_migrate.connect(tables.flush, sender=self)
+        tables.extend_check()
+        connection_created.connect(tables.extend_flush)
         connection_created.connect(watch_writes.watch)
         for connection in connections.all(initialized_only=True):
             watch_writes.watch(connection=connection)

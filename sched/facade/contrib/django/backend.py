@@ -5,16 +5,24 @@ TASKS = {"default": {"BACKEND": "rota.contrib.django.backend.RotaBackend"}}
 
 from __future__ import annotations
 
+import logging
 import re
-from typing import Any
+from functools import cache
+from typing import TYPE_CHECKING, Any
 
 from django.core import checks
-from rota.contrib.django import installed_modules, submitting, task_results
+from rota.contrib.django import config, installed_modules, submitting, task_results
 from rota.contrib.django.tasks_api import BaseTaskBackend, InvalidTask, backends, base, exceptions, signals
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
+from rota.sched.handlers.load_app import find_app
 from rota.sched.model.policy import Retry, positive
 from rota.sched.timing.schedule import Once, at
+
+if TYPE_CHECKING:
+    from rota.sched.handlers.app import App
+
+log = logging.getLogger("rota.django")
 
 _OPTIONS = ("ATTEMPTS", "TIMEOUT", "ISOLATE")
 _JOB_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -81,9 +89,8 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
             worker_ids=[],
         )
         when = Once() if task.run_after is None else at(task_results.aware(task.run_after))
-        task_results.change(
-            result, id=submitting.enqueue(task_results.call_of(result), when, self._job_options(task)).id
-        )
+        call = task_results.call_of(result).of(_app(config.values().get("APP")), None)
+        task_results.change(result, id=submitting.enqueue(call, when, self._job_options(task)).id)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -112,3 +119,13 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
                 f"{result_id} is a job of {row['handler']}, but this process has imported no such task"
             )
         return task_results.result_of(task_results.KNOWN[row["handler"]], row, self.alias)
+
+
+@cache
+def _app(reference: str | None) -> App | None:
+    """The app whose hooks the tasks get at their submit. A program that only submits may lack what its module imports."""
+    try:
+        return find_app(reference) if reference else None
+    except UsageError as error:
+        log.warning('tasks are enqueued without the hooks of ROTA["APP"]: %s', error)
+        return None

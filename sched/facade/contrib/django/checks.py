@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from typing import Any
@@ -59,6 +60,28 @@ def check_settings(**_: Any) -> list[Any]:
             id="rota.W002",
         )
     ]
+
+
+def check_databases(**_: Any) -> list[Any]:
+    """Warns of settings in DATABASES with which jobs outlive a rollback, or runs wait for connections."""
+    try:
+        store = config.store_alias()
+        concurrency = Settings.from_env({**os.environ, **config.variables(config.values())}).concurrency
+    except UsageError:  # `check_settings` reports it
+        return []
+    found = []
+    for alias, database in connections.settings.items():
+        if database["ATOMIC_REQUESTS"] and store not in {None, alias}:
+            text = f"with ATOMIC_REQUESTS on {alias!r}, a view's jobs commit with {store!r}, and run even if {alias!r} rolls back"
+            hint = f'Submit with transaction.on_commit(call.submit, using="{alias}"), or switch it off for {alias!r}.'
+            found.append(checks.Warning(text, hint=hint, id="rota.W003"))
+        if pool := database["OPTIONS"].get("pool"):
+            options = pool if isinstance(pool, dict) else {}
+            if (size := options.get("max_size") or options.get("min_size", 4)) < concurrency:
+                text = f"the pool of {alias!r} has {size} connections, but a worker has {concurrency} runs at a time"
+                hint = f'Runs that wait too long for one fail. Set its "max_size" to {concurrency}, or lower ROTA["CONCURRENCY"].'
+                found.append(checks.Warning(text, hint=hint, id="rota.W004"))
+    return found
 
 
 def check_backends(**_: Any) -> list[Any]:

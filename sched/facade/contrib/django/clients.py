@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from functools import cache, wraps
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
+from asgiref.sync import sync_to_async
 from django.db import connections
 from rota.contrib.django import borrowed, config, submitting
 from rota.sched.client.client import Client
 from rota.sched.client.default import Clients
 from rota.sched.store import open_store
+from rota.sched.store.shared_links import SharedLink, ThreadedLink
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
+
+T = TypeVar("T")
 
 
 def _joining(request: Callable[..., Any]) -> Any:
@@ -35,11 +43,41 @@ class _JoiningClient(Client):
     )
 
 
+class _InTests(SharedLink):
+    """Runs requests on Django's connection, so that a test case takes them back, and no connection keeps its database from being dropped."""
+
+    def __init__(self, store: Store, alias: str) -> None:
+        super().__init__(store, "client")
+        self._store, self._alias = store, alias
+
+    def run(self, txn: Transaction[T]) -> T:
+        if not borrowed.in_event_loop():
+            database = connections[self._alias]
+            in_test_case = any(getattr(block, "_from_testcase", False) for block in database.atomic_blocks)
+            if in_test_case or not borrowed.in_transaction(database):
+                with borrowed.driver(self._alias, writes=not txn.reads) as connection:
+                    return self._store.run_on(connection, txn)
+        with closing(self):
+            return super().run(txn)
+
+
+class InOrmThread(ThreadedLink):
+    """Runs the requests of an async client in the thread of the ORM's async methods."""
+
+    async def run(self, txn: Transaction[T]) -> T:
+        return await sync_to_async(self._link.run)(txn)
+
+
 def of_project() -> Clients:
     """The default clients."""
-    return _open(config.store_url(config.store_alias()))
+    alias = config.store_alias()
+    return _open(config.store_url(alias), alias if alias and config.is_for_tests(alias) else None)
 
 
 @cache
-def _open(url: str) -> Clients:
-    return Clients.of(_JoiningClient(open_store(url)))
+def _open(url: str, for_tests: str | None) -> Clients:
+    clients = Clients.of(_JoiningClient(open_store(url)))
+    if for_tests:
+        link = _InTests(clients.blocking.store, for_tests)
+        clients.blocking._link, clients.awaited._link = link, InOrmThread(link)  # noqa: SLF001 - its own clients
+    return clients

@@ -178,6 +178,7 @@ def _url(vendor: str, database: Mapping[str, Any]) -> str | None:
     query = {key: value for key, value in database["OPTIONS"].items() if key not in _NOT_FOR_LIBPQ}
     query |= {key.lower(): database[key] for key in ("USER", "PASSWORD", "HOST", "PORT") if database[key]}
     if role := database["OPTIONS"].get("assume_role"):
+        role = role.replace("\\", "\\\\").replace(" ", "\\ ")
         query["options"] = f"{query.get('options', '')} -c role={role}".strip()
     login = quote(str(query.pop("user", "")), safe="")
     if "password" in query:

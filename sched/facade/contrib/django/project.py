@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from django.conf import settings
 from django.utils.module_loading import import_string
@@ -11,34 +13,57 @@ from rota.contrib.django import config
 from rota.contrib.django.installed_modules import import_modules
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.app import App
+from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.load_app import load_app
+from rota.sched.handlers.several_apps import clash, together
+
+if TYPE_CHECKING:
+    from types import ModuleType
+
+log = logging.getLogger("rota.django")
 
 _FOR_TASKS = App("django")
 """The app of a project that names none."""
 
 
 def load(reference: str | None = None) -> App:
-    """Returns an app, by default that of ROTA["APP"], with the handlers of all installed apps. That one also runs the tasks."""
+    """Returns an app with the handlers of all installed apps. That of ROTA["APP"] also runs the tasks.
+
+    Without a reference, returns that one together with the apps that installed apps have in their MODULES.
+    """
     own = config.values().get("APP")
     app = load_app(named) if (named := reference or own) else _FOR_TASKS
-    if reference is None or not own or reference == own:
-        add_tasks(app)
-    else:
-        import_modules()
-    if app is _FOR_TASKS and not app.handlers:
+    modules = add_tasks(app) if reference is None or not own or reference == own else import_modules()
+    apps = [app] if app.handlers or app is not _FOR_TASKS else []
+    for other in _apps_in(modules) if reference is None else ():
+        if other not in apps and other.load().handlers:
+            if why := next(filter(None, (clash(each, other) for each in apps)), None):
+                log.warning("this worker does not serve app %s, because %s", other.name, why)
+            else:
+                apps.append(other)
+    if not apps:
         raise UsageError(
             'this project has no handlers: set ROTA["APP"], for example to "shop.jobs:app", or use Rota\'s backend in TASKS'
         )
-    return app
+    return together(apps)
 
 
-def add_tasks(app: App) -> None:
-    """Imports the modules of the installed apps, and gives the app a handler for each task of `django.tasks`."""
+def _apps_in(modules: list[ModuleType]) -> list[App]:
+    """The apps that modules have, or have handlers of. One with a store of its own needs a worker for that store."""
+    values = [value for module in modules for value in list(vars(module).values())]
+    # `isinstance` would evaluate Django's lazy objects.
+    found = [value.app if issubclass(type(value), Handler) else value for value in values]
+    return [app for app in found if issubclass(type(app), App) and app.store is None]
+
+
+def add_tasks(app: App) -> list[ModuleType]:
+    """Imports and returns the modules of the installed apps, and gives the app a handler for each task of `django.tasks`."""
     modules = import_modules()
     if _uses_backend():
         from rota.contrib.django import task_handlers  # noqa: PLC0415 - it needs Django 6 or django-tasks
 
         task_handlers.register(app, modules)
+    return modules
 
 
 def _uses_backend() -> bool:

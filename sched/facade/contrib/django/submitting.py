@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+import warnings
+from contextlib import closing, contextmanager, suppress
+from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -12,11 +14,12 @@ from rota.contrib.django import borrowed, config
 from rota.contrib.django.handler_transaction import in_sandbox, open_transaction
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default
-from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.context import CURRENT, REPORTING
+from rota.sched.model.policy import given
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator, Mapping
     from typing import Unpack
 
     from rota.sched.handlers.context import Context
@@ -27,6 +30,8 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import When
 
 T = TypeVar("T")
+
+_TASK_OPTIONS: ContextVar[Any] = ContextVar("task_options")
 
 
 def submit(
@@ -74,6 +79,13 @@ def alias_to_join() -> str | None:
     alias, open_ = config.store_alias(), _open_transactions()
     if open_ and alias not in open_:
         raise _apart(open_[0])
+    for other in set(open_) - {alias}:
+        warnings.warn(
+            f"a job commits with Django's database {alias!r}, and runs even if the open transaction on {other!r} rolls back: "
+            f'submit it in transaction.on_commit(call.submit, using="{other}")',
+            RuntimeWarning,
+            stacklevel=1,
+        )
     return alias
 
 
@@ -91,9 +103,23 @@ def joins(ctx: Context) -> bool:
     return plain and not ctx._attempt.lost  # type: ignore[attr-defined]  # noqa: SLF001
 
 
+@contextmanager
+def task_options(*, tenant: str | None = None, meta: Mapping[str, Any] | None = None) -> Iterator[None]:
+    """Gives the tasks of `django.tasks` that the block enqueues these options of `submit`, for which `enqueue` has no place.
+
+    with task_options(tenant="acme"):
+        count_orders.enqueue()
+    """
+    token = _TASK_OPTIONS.set(_TASK_OPTIONS.get({}) | given({"tenant": tenant, "meta": meta}))
+    try:
+        yield
+    finally:
+        _TASK_OPTIONS.reset(token)
+
+
 def enqueue(call: Call, when: When, options: Options) -> JobRef:
     """Submits a task. If Rota has a database of its own, the task is stored at once, as in Django's other backends."""
-    ctx = CURRENT.get()
+    ctx, options = None if REPORTING.get() else CURRENT.get(), {**_TASK_OPTIONS.get({}), **options}
     if default.sandbox_of(None) is not None or (ctx is not None and not joins(ctx)):
         return default.submit(call, when, None, options)
     return _store(call, when, config.store_alias() and alias_to_join(), options)

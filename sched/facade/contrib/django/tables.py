@@ -6,20 +6,24 @@ Rota has migrations of its own, which run on a signal. Django would run a migrat
 from __future__ import annotations
 
 import sys
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
+from functools import wraps
 from typing import Any
 
 from django.core.management.base import CommandError
+from django.core.management.commands.migrate import Command
 from django.db import connections, router
 from rota.contrib.django import config
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.store import open_store
+from rota.sched.store.common.doctor import side_effects
 from rota.sched.store.common.forbid_commit import causes
 
-_OF_JOBS = {
-    "postgresql": ("rota.job", "rota.run", "rota.dead", "rota.history", "rota.key", "rota.expected"),
-    "sqlite": ("rota_job", "rota_run", "rota_key", "rota_expected"),
+_OF_TESTS = {
+    "postgresql": ("rota.", "need job run dead history key expected event limits handler served"),
+    "sqlite": ("rota_", "need job run key expected event limit handler served"),
 }
+"""The prefix and the names of the tables that a test can fill."""
 _NO_PRIVILEGE = "42501"
 
 
@@ -29,9 +33,9 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
         return
     try:
         with closing(open_store(config.store_url(using))) as store:
-            version = store.migrate()
+            version, warnings = store.migrate(), side_effects(store)
     except RotaError as error:
-        if not any(getattr(getattr(each, "orig", each), "sqlstate", None) == _NO_PRIVILEGE for each in causes(error)):
+        if not _is_forbidden(error):
             raise CommandError(f"Rota's tables were not migrated: {error}") from error
         sys.stderr.write(f"Rota's tables were not migrated: {error}. Run `rota migrate` as their owner.\n")
         return
@@ -41,14 +45,62 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
             cursor.execute("pragma journal_mode = delete")
     if verbosity:
         (stdout or sys.stdout).write(f"Rota's tables are at version {version}.\n")
+    for warning in warnings:
+        sys.stderr.write(f"Warning: {warning.text}: {warning.remedy}.\n")
 
 
-def flush(*, using: str, **details: Any) -> None:
-    """Deletes the jobs of a TransactionTestCase. `flush` sends the same signal as `migrate`, but without a plan."""
-    if "plan" not in details and config.is_for_tests(using) and _has_tables(using):
-        with connections[using].cursor() as cursor:
-            for table in _OF_JOBS[connections[using].vendor]:
-                cursor.execute(f"delete from {table}")  # noqa: S608 - a constant
+def extend_check() -> None:
+    """Makes `migrate --check` fail while Rota's tables need a migration. It sends no signal, and other apps replace the command."""
+    handle = Command.handle
+
+    @wraps(handle)
+    def check_and_handle(command: Any, *args: Any, **options: Any) -> Any:
+        result, using = handle(command, *args, **options), options.get("database", "")
+        checks = options.get("check_unapplied") and options.get("app_label") in {None, "rota_contrib"}
+        if checks and _has_tables(using) and (why := _outdated(using)):
+            command.stderr.write(f"Rota's tables need `manage.py migrate`: {why}")
+            sys.exit(1)
+        return result
+
+    Command.handle = check_and_handle
+
+
+def _outdated(using: str) -> str | None:
+    from rota.sched.store.postgres import versions  # noqa: PLC0415 - each process of a project imports this module
+    from rota.sched.store.sql import migrate as sql_migrate  # noqa: PLC0415 - as above
+    from sqlalchemy.exc import DBAPIError  # noqa: PLC0415 - as above
+
+    postgres = connections[using].vendor == "postgresql"
+    table, latest = ("rota.migration", versions.LATEST) if postgres else ("rota_migration", sql_migrate.LATEST)
+    with closing(open_store(config.store_url(using))) as store, ExitStack() as stack:
+        stack.callback((engine := store.engine("migrate", 1)).dispose)
+        try:
+            with engine.connect() as connection:
+                version = connection.exec_driver_sql(f"select max(version_num) from {table}").scalar() or ""  # noqa: S608
+        except DBAPIError as error:  # as `migrate` leaves them to their owner, so does this
+            return None if _is_forbidden(error) else str(error.orig).partition("\n")[0]
+    return f"they are at version {version}, and not at {latest}" if version < latest else None
+
+
+def _is_forbidden(error: BaseException) -> bool:
+    return any(getattr(getattr(each, "orig", each), "sqlstate", None) == _NO_PRIVILEGE for each in causes(error))
+
+
+def extend_flush(*, connection: Any, **_: Any) -> None:
+    """Makes the end of a TransactionTestCase empty Rota's tables, too. Its signal is missing with `available_apps`."""
+    alias, operations = connection.alias, connection.ops
+    if "execute_sql_flush" in vars(operations) or alias not in connections or not config.is_for_tests(alias):
+        return
+    flush = operations.execute_sql_flush
+
+    def flush_both(statements: list[str]) -> None:
+        if _has_tables(alias):
+            prefix, names = _OF_TESTS[connection.vendor]
+            statements = [*statements, *(f"delete from {prefix}{name}" for name in names.split())]  # noqa: S608 - constants
+            statements.append(f"update {prefix}queue set paused = false")  # noqa: S608 - as above
+        flush(statements)
+
+    operations.execute_sql_flush = flush_both
 
 
 def _has_tables(using: str) -> bool:

@@ -21,6 +21,7 @@ from asgiref.sync import AsyncToSync, SyncToAsync, async_to_sync
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from rota import testing
 from rota.contrib.django import borrowed, config, project
+from rota.contrib.django.clients import InOrmThread
 from rota.contrib.django.handler_transaction import execute, open_transaction
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.context import CURRENT
@@ -49,9 +50,12 @@ class Sandbox(testing.Sandbox):
         app: the app whose jobs to run. Default: that of ROTA["APP"], with the handlers and tasks of all installed apps.
         start: the time at the beginning. Default: now.
         limits: False switches off the limits of the handlers.
+        eager: True runs each job as soon as its submit has committed. In a TestCase, the end of the outermost `atomic` counts as that.
     """
 
-    def __init__(self, app: App | None = None, start: datetime | None = None, *, limits: bool = True) -> None:
+    def __init__(
+        self, app: App | None = None, start: datetime | None = None, *, limits: bool = True, eager: bool = False
+    ) -> None:
         if app is None:
             app = project.load()
         else:
@@ -60,7 +64,12 @@ class Sandbox(testing.Sandbox):
         self._uncommitted: dict[str, list[str]] = {}
         """The jobs of Django's open transaction, with the savepoints that were open at their submit."""
         self._patches = ExitStack()
-        super().__init__(app, start, limits=limits)
+        self._due = False
+        """Whether an eager sandbox has jobs that wait for the end of Django's transaction."""
+        super().__init__(app, start, limits=limits, eager=eager)
+        if eager:
+            self.async_client._link = InOrmThread(self.client._link)  # noqa: SLF001 - the sandbox's own clients
+            self._patches.enter_context(mock.patch.object(transaction.Atomic, "__exit__", self._after_blocks()))
         for owner, name, wrapper in (
             (self._store, "submit", self._note_jobs),
             (self._store, "execute_writes", self._write),
@@ -83,6 +92,21 @@ class Sandbox(testing.Sandbox):
             )
         return super().run_due()
 
+    def _committed(self) -> None:
+        self._due = borrowed.in_transaction(connections[self._database.alias])
+        if not self._due:
+            super()._committed()
+
+    def _after_blocks(self) -> Callable[..., None]:
+        leave = transaction.Atomic.__exit__
+
+        def leave_and_run(*args: Any) -> None:
+            leave(*args)
+            if self._due and connections[self._database.alias] is self._database:
+                self._committed()
+
+        return leave_and_run
+
     # Rollbacks.
 
     def _note_jobs(self, submit: Callable[..., Any], jobs: Sequence[NewJob], **options: Any) -> Any:
@@ -97,7 +121,7 @@ class Sandbox(testing.Sandbox):
                 del self._uncommitted[job]
             ctx = CURRENT.get()
             block = ctx and open_transaction(ctx)
-            (block.drive if block else self.client.run)(_delete(undone))  # the block may be ending
+            (block.drive if block else self._own_client.run)(_delete(undone))  # the block may be ending
 
     def _commit(self, commit: Callable[[], None]) -> None:
         commit()

@@ -86,6 +86,7 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
         try:
             if driver.prepare_threshold is None:  # see `session.pooled`
                 connection.info.setdefault(_RESET, _restoring(driver))
+                begin = partial(_send, connection, driver, f"begin; {driver.local_role()}".encode())
                 headroom.enter(connection, begin, partial(_send, connection, driver, b"rollback"))
             else:
                 begin()
@@ -109,7 +110,8 @@ def _end(connection: sa.Connection, driver: Any, how: bytes) -> None:
     driver.sealed, driver.committing, clean = False, how == b"commit", False
     info = {} if connection.closed or connection.invalidated else connection.info
     try:
-        results = _send(connection, driver, how + b"; " + _RESET + info.get(_RESET, b""))
+        again = info.get(_RESET) or (driver.role and f"; set role {driver.role}").encode()
+        results = _send(connection, driver, how + b"; " + _RESET + again)
         left = any(result.status == ExecStatus.FATAL_ERROR or result.ntuples for result in results)
         clean = not (left or driver._num_transactions)  # noqa: SLF001 - as above
         if how == b"rollback":  # the driver's statements may be about tables that are gone now

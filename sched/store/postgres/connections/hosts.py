@@ -12,6 +12,7 @@ from __future__ import annotations
 import logging
 import math
 import os
+import re
 import threading
 import time
 from contextlib import closing
@@ -19,7 +20,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import psycopg
-from psycopg import errors
+from psycopg import errors, sql
 from psycopg.conninfo import conninfo_to_dict
 from rota.sched.store.postgres.connections.waits import Connection
 from rota.sched.store.transaction import Work, run_now
@@ -38,6 +39,7 @@ _DEAD_PEERS = {"keepalives_idle": 10, "keepalives_interval": 5, "keepalives_coun
 _PLACE = ("host", "hostaddr", "port")
 _TIMELINE = "select ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint"
 _NO_PRIMARY = -1
+_ROLE = re.compile(r"(?:^|\s)-c\s*role=((?:\\.|\S)+)")
 
 
 class Hosts:
@@ -48,6 +50,7 @@ class Hosts:
         self.places = _places(given)
         self.several = len(self.places) > 1
         self._options: dict[str, Any] = _DEAD_PEERS | given | {"client_encoding": "UTF8"}
+        self._role = _take_role(self._options)
         if self.several and given.get("target_session_attrs", "any") == "any":
             self._options["target_session_attrs"] = "read-write"
         wanted = self._options.get("target_session_attrs")
@@ -108,7 +111,14 @@ class Hosts:
         seconds = int(max(1, min(self._seconds, deadline - time.monotonic())))
         own: dict[str, Any] = {"application_name": f"rota {purpose}", "connect_timeout": seconds}
         merged: dict[str, Any] = self._options | self.places[host] | own | options
-        return (yield kind.connect(**merged))
+        connection = yield kind.connect(**merged)
+        if self._role is not None:
+            connection.role = sql.Literal(self._role).as_string(connection)
+            (result,) = yield connection.wait(connection.ask(connection.session_role().encode()))
+            if result.error_message:
+                yield connection.close()
+                raise psycopg.OperationalError(str(errors.error_from_result(result)))
+        return connection
 
     def _is_left(self, host: int, opened: float, connection: psycopg.BaseConnection[Any]) -> bool:
         if self._left[host] > opened:
@@ -144,6 +154,17 @@ class Hosts:
     def _name(self, host: int) -> str:
         place = self.places[host]
         return f"{place.get('host') or place.get('hostaddr') or 'localhost'}:{place.get('port') or 5432}"
+
+
+def _take_role(options: dict[str, Any]) -> str | None:
+    """Takes out `-c role=NAME`, because PgBouncer refuses it at the start of a connection. Django's `assume_role` uses it."""
+    if not (found := _ROLE.search(given := options.get("options", ""))):
+        return None
+    if rest := _ROLE.sub("", given).strip():
+        options["options"] = rest
+    else:
+        del options["options"]
+    return re.sub(r"\\(.)", r"\1", found[1])
 
 
 def _places(given: dict[str, Any]) -> list[dict[str, str]]:

@@ -57,6 +57,7 @@ class Session:
         self.pooled = pooled(connection, backend)
         self._settings = {**_SETTINGS, **(_SINCE_17 if connection.info.server_version >= 170000 else {})}
         self._chosen = _choices(pinned=False, generic=False)
+        self._role = getattr(connection, "local_role", str)()
 
     def setup(self) -> sql.SQL | None:
         """Statements to run once on a new connection."""
@@ -68,7 +69,8 @@ class Session:
         """The statements that begin a transaction."""
         choices = self._changes(txn)
         if self.pooled:
-            return sql.SQL(f"begin isolation level {_ISOLATION}; {_all_settings(self._settings | choices, local=True)}")
+            settings = _all_settings(self._settings | choices, local=True)
+            return sql.SQL("; ".join(filter(None, (f"begin isolation level {_ISOLATION}", self._role, settings))))
         return sql.SQL(f"begin; {_set(choices, local=True)}" if choices else "begin")
 
     def autocommit(self, txn: Transaction[Any]) -> bool:

@@ -44,6 +44,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
     """The end of all waits, in monotonic time."""
     committing = False
     """Whether the statement under way may commit. An interrupt then closes the connection, where the driver would cancel."""
+    role = ""
+    """The role that the URL's options name, as a literal of SQL."""
     sealed = False
     """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
     is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
@@ -65,6 +67,15 @@ class _Waiting(psycopg.BaseConnection[Any]):
     def left(self) -> bool:
         """Whether the open connection leads to a server that is not the primary any more."""
         return self.is_left is not None and not self.closed and self.is_left(self)
+
+    def session_role(self) -> str:
+        """The statement that gives the session its role, unless a pooler shares the session with others."""
+        direct = f"pg_backend_pid() = {self.info.backend_pid}"
+        return self.role and f"select set_config('role', {self.role}, false) where {direct}"
+
+    def local_role(self) -> str:
+        """The statement that gives a transaction its role behind a pooler."""
+        return self.role and f"set local role {self.role}"
 
     def still_waiting(self, since: float, asked: float) -> float:
         """Raises if a wait has to end. `asked` is its start, or the result of the last call."""

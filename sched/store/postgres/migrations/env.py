@@ -19,10 +19,13 @@ def run() -> None:
     prepare = (
         f"select pg_advisory_xact_lock({LOCK})",
         f"set local lock_timeout = '{LOCK_TIMEOUT}'",
-        "create schema if not exists rota",
+        # IF NOT EXISTS would still need the right to create schemas.
+        "do $$ begin if to_regnamespace('rota') is null then create schema rota; end if; end $$",
     )
     if context.is_offline_mode():
-        context.configure(dialect_name="postgresql", literal_binds=True, **settings)
+        context.configure(
+            dialect_name="postgresql", literal_binds=True, dialect_opts={"paramstyle": "named"}, **settings
+        )
         with context.begin_transaction():
             for statement in prepare:
                 context.execute(statement)

@@ -10,6 +10,7 @@ from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_ch
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.reading.lists import past_days
+from rota.sched.store.postgres.reading.search_path import search_path_checks
 from rota.sched.store.postgres.upkeep.events import event_view
 from rota.sched.store.postgres.versions import LATEST, mismatch
 from rota.sched.store.status import late_days
@@ -127,7 +128,8 @@ class Doctor:
         schema = yield from _schema(self.masked_url)
         if schema.state == "failed":
             return [schema]  # the other statements may not work with this schema
-        checks = [schema, *(yield from _history()), *(yield from _publications()), *(yield from _bloat())]
+        checks = [schema, *(yield from search_path_checks()), *(yield from _history())]
+        checks += [*(yield from _publications()), *(yield from _bloat())]
         checks += [id_check(*row) for row in (yield Query(COUNTERS))]
         checks += [event_check((yield from event_view())), *clash_checks((yield from current_clashes()))]
         return [*checks, (yield from _numbers(seen, renumber=renumber))]

@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 import os
 import re
+import sys
+from contextlib import redirect_stderr, redirect_stdout
 from typing import TYPE_CHECKING, Any
 
 import rota.cli.main  # noqa: F401 - registers the commands
@@ -20,6 +22,8 @@ WORKER = "rota.contrib.django.worker"
 LOADING = ("worker", "dev", "apply")
 """The commands that load an app."""
 APP = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_]\w*")
+_VARIABLES = {"traceback": "ROTA_DEBUG", "no_color": "NO_COLOR", "force_color": "FORCE_COLOR"}
+"""The environment variable that does what each of Django's options says."""
 
 
 class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
@@ -31,9 +35,14 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Takes everything as it is."""
         parser.add_argument("words", nargs=argparse.REMAINDER, metavar="...", help="the command and its options")
+        parser.add_argument("--skip-checks", action="store_true", help=argparse.SUPPRESS)
 
-    def handle(self, *, words: list[str], **_: Any) -> None:
+    def handle(self, *, words: list[str], **options: Any) -> None:
         """Runs the command. Exits with its exit code if it fails."""
+        common, words = _without_common_options(words)
+        for name, variable in _VARIABLES.items():
+            if options.get(name) or getattr(common, name):
+                os.environ[variable] = "1"
         with exit_codes():
             os.environ.update(environment(config.values()))
         if words and words[0] in LOADING:
@@ -42,10 +51,27 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
                 for before, word in zip(["", *words], words, strict=False)
             ]
         try:
-            app(words, prog_name="manage.py rota")
+            with (
+                redirect_stdout(options.get("stdout") or sys.stdout),
+                redirect_stderr(options.get("stderr") or sys.stderr),
+            ):
+                app(words, prog_name="manage.py rota")
         except SystemExit as done:
             if done.code:
                 raise
+
+
+def _without_common_options(words: list[str]) -> tuple[argparse.Namespace, list[str]]:
+    """Takes out the options of all Django's commands. Django itself has already applied `--settings` and `--pythonpath`."""
+    parser = argparse.ArgumentParser("manage.py rota", add_help=False, allow_abbrev=False)
+    parser.add_argument("-v", "--verbosity", choices="0123")
+    for name in ("--settings", "--pythonpath"):
+        parser.add_argument(name)
+    for name in ("--traceback", "--no-color", "--force-color", "--skip-checks"):
+        parser.add_argument(name, action="store_true")
+    end = words.index("--") if "--" in words else len(words)
+    common, own = parser.parse_known_args(words[:end])
+    return common, own + words[end:]
 
 
 def environment(values: Mapping[str, Any]) -> dict[str, str]:
@@ -53,8 +79,6 @@ def environment(values: Mapping[str, Any]) -> dict[str, str]:
     found = config.variables(values)
     if config.named_store() is None and ("DATABASE" in values or connection.vendor in config.VENDORS):
         found["ROTA_STORE"] = config.store_url(config.store_alias())
-    if values.get("APP"):
-        found["ROTA_APP"] = f"{WORKER}:{values['APP']}"
-    elif not os.environ.get("ROTA_APP"):
+    if values.get("APP") or not os.environ.get("ROTA_APP"):
         found["ROTA_APP"] = f"{WORKER}:app"
     return found

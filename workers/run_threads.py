@@ -1,0 +1,177 @@
+"""The threads that runs borrow: those of `asyncio.to_thread`, and that of asgiref's `sync_to_async`.
+
+asyncio and asgiref share a few threads among all tasks, and wait for them at the exit. So a run that hangs would stall the others, and
+Django's connection would pass from one run to another. Here each run has its own, and the worker knows which of them hang.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import sys
+import threading
+import time
+from collections import Counter, defaultdict, deque
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
+from queue import SimpleQueue
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.handlers.context import CURRENT
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+PER_RUN = min(32, (os.cpu_count() or 1) + 4)
+"""The most threads of one run at a time. asyncio has as many for a whole program."""
+_MOST_IDLE = 32
+_RUNNING: set[_Call] = set()
+
+
+class _Call(Future[Any]):
+    """A function for a thread. `left` is the time at which its caller stopped waiting for it."""
+
+    left = math.inf
+
+    def __init__(self, function: Callable[[], Any]) -> None:
+        super().__init__()
+        self._function = function
+
+    def cancel(self) -> bool:
+        self.left = min(self.left, time.monotonic())
+        return super().cancel()
+
+    def run(self) -> None:
+        if not self.set_running_or_notify_cancel():
+            return
+        _RUNNING.add(self)
+        try:
+            self.set_result(vars(self).pop("_function")())
+        except BaseException as error:  # noqa: BLE001 - the caller gets it
+            self.set_exception(error)
+        finally:
+            _RUNNING.discard(self)
+
+
+def stuck(seconds: float) -> int:
+    """The number of calls that are still running this long after their callers were cancelled."""
+    before = time.monotonic() - seconds
+    return sum(call.left < before for call in _RUNNING.copy())
+
+
+def _start(serve: Callable[[], None]) -> None:
+    threading.Thread(target=serve, name="handler's helper", daemon=True).start()
+
+
+def _close_django() -> None:
+    """Closes Django's connections of this thread. Django does that only in the threads of requests."""
+    if (db := sys.modules.get("django.db")) and sys.modules["django.conf"].settings.configured:
+        for connection in db.connections.all(initialized_only=True):
+            connection.close()
+            del db.connections[connection.alias]
+
+
+def _run_and_close(call: _Call) -> None:
+    call.run()
+    _close_django()
+
+
+class Threads(ThreadPoolExecutor):
+    """The default executor of an event loop in which handlers run. asyncio takes no other base class."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._lock = threading.Lock()
+        self._busy: Counter[int] = Counter()
+        self._waiting: defaultdict[int, deque[_Call]] = defaultdict(deque)
+        """For each run, the number of its threads, and the calls that wait for one of them."""
+        self._idle = 0
+        self._orders: SimpleQueue[tuple[object, _Call]] = SimpleQueue()
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        run, call = CURRENT.get(), _Call(partial(function, *args, **kwargs))
+        with self._lock:
+            if self._busy[id(run)] >= PER_RUN:
+                self._waiting[id(run)].append(call)
+                return call
+            if self._idle:
+                self._idle -= 1
+            else:
+                _start(self._serve)
+            self._busy[id(run)] += 1
+        self._orders.put((run, call))
+        return call
+
+    def _serve(self) -> None:
+        while self._work(*self._orders.get()):
+            pass
+
+    def _work(self, run: object, call: _Call) -> bool:
+        """Runs a call, and those of the same run that wait. Returns whether the thread is still needed."""
+        while True:
+            _run_and_close(call)
+            with self._lock:
+                if not (waiting := self._waiting.get(id(run))):
+                    self._waiting.pop(id(run), None)
+                    self._busy -= {id(run): 1}
+                    self._idle += (needed := self._idle < _MOST_IDLE)
+                    return needed
+                call = waiting.popleft()
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:  # noqa: ARG002, FBT001, FBT002 - as inherited
+        """Waits only for the calls whose callers have not given up on them."""
+        while wait and any(call.left == math.inf for call in _RUNNING.copy()):
+            time.sleep(0.01)
+
+
+class Lane(Executor):
+    """The one thread in which a run's calls of `sync_to_async` follow each other.
+
+    With `served`, that is the thread which calls `serve`. Otherwise the first call starts one.
+    """
+
+    def __init__(self, *, served: bool = False) -> None:
+        self._lock, self._served, self._closed = threading.Lock(), served, False
+        self._calls: SimpleQueue[_Call | None] = SimpleQueue()
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        call = _Call(partial(function, *args, **kwargs))
+        with self._lock:
+            if self._closed:  # a task has outlived its run
+                _start(partial(_run_and_close, call))
+                return call
+            if not self._served:
+                _start(self._help)
+                self._served = True
+            self._calls.put(call)
+        return call
+
+    def serve(self) -> None:
+        """Runs the calls in this thread, until the lane is closed."""
+        while (call := self._calls.get()) is not None:
+            call.run()
+        if sync := sys.modules.get(
+            "asgiref.sync"
+        ):  # or a later `async_to_sync` of this thread would use the worker's loop
+            vars(sync.SyncToAsync.threadlocal).clear()
+
+    def _help(self) -> None:
+        self.serve()
+        _close_django()
+
+    def close(self) -> None:
+        with self._lock:
+            self._closed = True
+            self._calls.put(None)
+
+    @contextmanager
+    def for_asgiref(self) -> Iterator[None]:
+        """Gives this lane the calls of the current context, and closes it at the end."""
+        if sync := sys.modules.get("asgiref.sync"):
+            sync.SyncToAsync.thread_sensitive_context.set(own := sync.ThreadSensitiveContext())
+            sync.SyncToAsync.context_to_thread_executor[own] = self
+        try:
+            yield
+        finally:
+            self.close()

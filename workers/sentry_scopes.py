@@ -1,0 +1,49 @@
+"""Gives each run a scope of Sentry, as its integrations do for requests. Rota does not import `sentry_sdk`."""
+
+from __future__ import annotations
+
+import json
+import sys
+from datetime import datetime
+from typing import Any
+
+_OF_A_RUN = ("user", "tags", "extra", "contexts", "breadcrumbs")
+
+
+def _sdk() -> Any:
+    """The module, if the program has initialised version 2 or later."""
+    sdk: Any = sys.modules.get("sentry_sdk")
+    return sdk if hasattr(sdk, "get_isolation_scope") and sdk.is_initialized() else None
+
+
+def begin() -> None:
+    """Gives the current context variables a copy of the worker's scopes, without its breadcrumbs."""
+    if sdk := _sdk():
+        scope = sdk.get_isolation_scope().fork()
+        scope.clear_breadcrumbs()
+        scope.set_new_propagation_context()
+        sdk.Scope.set_isolation_scope(scope)
+        sdk.Scope.set_current_scope(sdk.get_current_scope().fork())
+
+
+def exported() -> dict[str, Any] | None:
+    """What a run has told Sentry, as JSON values. The process of an isolated handler sends it to the worker, which logs the death."""
+    if not (sdk := _sdk()):
+        return None
+    event = sdk.get_isolation_scope().apply_to_event({}, {}) or {}
+    try:
+        text = json.dumps({name: event[name] for name in _OF_A_RUN if name in event}, default=_as_text, skipkeys=True)
+    except (ValueError, RecursionError):  # a value contains itself
+        return None
+    facts: dict[str, Any] = json.loads(text)
+    return facts
+
+
+def _as_text(value: object) -> str:
+    return value.isoformat() if isinstance(value, datetime) else repr(value)
+
+
+def adopt(facts: dict[str, Any] | None) -> None:
+    """Gives the events of the current scope what `exported` has returned."""
+    if facts and (sdk := _sdk()):
+        sdk.get_isolation_scope().add_event_processor(lambda event, _: event | facts)
