@@ -197,6 +197,8 @@ def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet, monke
         fleet.until("both members", lambda: fleet.value("select count(*) from rota.member") == 2)
         assert "members" in problems()
         fleet.db.execute("update rota.member set version = %s", [__version__])
+    # The administrator of the tests is named like Rota's schema, which is a fault of its own.
+    fleet.db.execute(f"alter database {fleet.db.info.dbname} set search_path = public")
     healthy("its start")
     for name, (seed, undo) in SEEDED.items():
         fleet.db.execute(seed)

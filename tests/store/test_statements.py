@@ -19,6 +19,8 @@ from tests.store.stores import on_every_store
 from tests.store.test_writes import Worker
 
 FIRST, ROUNDS = int(os.environ.get("ROTA_HANDLERS_SEED") or 0), int(os.environ.get("ROTA_HANDLERS_ROUNDS") or 1)
+COMPARED = 25
+"""The statements of each seed that both take. Others are refused, or fail in a session, too."""
 company = ContextVar("company")
 
 
@@ -127,7 +129,9 @@ async def test_a_write_leaves_the_same_rows_as_a_session(place, seed):
     engine, worker, dice, compared = sa.create_engine(place.engine.url), Worker(place), random.Random(seed), 0
     Base.metadata.drop_all(engine)
     Base.metadata.create_all(engine)
-    for n, ctx in enumerate(worker.begin(40)):
+    for n, ctx in enumerate(worker.begin(100)):
+        if compared == COMPARED:
+            break
         statement, calls = draw(dice)
         before = CURRENT.set(ctx), company.set(f"company {n}")
         expected = in_session(engine, statement, calls)
@@ -149,4 +153,4 @@ async def test_a_write_leaves_the_same_rows_as_a_session(place, seed):
             assert (worker.errors.get(ctx.job_id), contents(engine)) == (None, expected), (str(statement), calls)
     Base.metadata.drop_all(engine)
     engine.dispose()
-    assert compared >= 20
+    assert compared == COMPARED
