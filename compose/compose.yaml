@@ -82,7 +82,7 @@ services:
       dockerfile: compose/Dockerfile
     command: ["python", "rights.py", "create"]
     environment:  # only this service logs in as the administrator
-      ROTA_STORE: postgresql://${ROTA_POSTGRES_USER:-admin}@postgres:5432/rota
+      ROTA_STORE: postgresql://admin@postgres:5432/rota
       PGPASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
       ROTA_RABBITMQ_PASSWORD: ${ROTA_RABBITMQ_PASSWORD:-rota}
       ROTA_OWNER_PASSWORD: ${ROTA_OWNER_PASSWORD:-rota}

@@ -13,7 +13,7 @@ import threading
 import time
 from collections import Counter, defaultdict, deque
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
@@ -66,10 +66,12 @@ def _start(serve: Callable[[], None]) -> None:
 
 def _close_django() -> None:
     """Closes Django's connections of this thread. Django does that only in the threads of requests."""
-    if (db := sys.modules.get("django.db")) and sys.modules["django.conf"].settings.configured:
-        for connection in db.connections.all(initialized_only=True):
-            connection.close()
-            del db.connections[connection.alias]
+    if db := sys.modules.get("django.db"):
+        with suppress(Exception):  # Django may be half imported, and a broken connection must not end the thread
+            configured = sys.modules["django.conf"].settings.configured
+            for connection in db.connections.all(initialized_only=True) if configured else ():
+                del db.connections[connection.alias]
+                connection.close()
 
 
 def _run_and_close(call: _Call) -> None:
@@ -114,7 +116,8 @@ class Threads(ThreadPoolExecutor):
             with self._lock:
                 if not (waiting := self._waiting.get(id(run))):
                     self._waiting.pop(id(run), None)
-                    self._busy -= {id(run): 1}
+                    if left := self._busy.pop(id(run)) - 1:
+                        self._busy[id(run)] = left
                     self._idle += (needed := self._idle < _MOST_IDLE)
                     return needed
                 call = waiting.popleft()

@@ -39,6 +39,7 @@ from rota.sched.base.storable import loads
 from rota.sched.client import default
 from rota.sched.client.client import Client
 from rota.sched.handlers.app import App
+from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.scheduler.simulated import SimulatedScheduler
@@ -68,6 +69,9 @@ T = TypeVar("T")
 
 ENDLESS = 10_000
 """A call of `run_due` or `advance` fails after this many runs at the same time, because the jobs seem to submit each other."""
+
+_TURN_SECONDS = 5.0
+"""An eager submit waits this long for the jobs of another thread. Their handler may have started this thread, and wait for it."""
 
 _UPKEEP = timedelta(hours=1)
 """The shortest time between two rounds of maintenance, except those at both ends of `advance`."""
@@ -167,7 +171,8 @@ class Sandbox:
         self.client = Client(self._store, "test")
         """A client for the sandbox's store, to submit, change, cancel and look at jobs."""
         self._own_client = Client(self._store, "test")
-        self._running = threading.Lock()
+        self._turn, self._busy = threading.Lock(), set[int | None]([None])
+        """`_busy` has the threads that are in `run_due`, and None before and after the hooks of the worker."""
         if eager:
             self.client._link = _Reporting(self._store, self._committed)  # noqa: SLF001 - the sandbox's own client
             self._store.committed = self._committed
@@ -186,11 +191,11 @@ class Sandbox:
         self._in_hooks = copy_context()
         self._hooks.enter_context(default.standing_in(app, clients))
         try:
-            with self._running:  # as in a worker, no job runs before the hooks have started
-                self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
+            self._await(enter(self._hooks, app.worker_hooks), self._in_hooks)
         except BaseException:
             self.close()
             raise
+        self._busy.clear()
         before = copy_context()
         self._set_by_hooks = {k: v for k, v in self._in_hooks.items() if k not in before or before[k] is not v}
 
@@ -202,7 +207,7 @@ class Sandbox:
 
     def close(self) -> None:
         """Leaves the hooks of the worker, and removes the store."""
-        self._running.acquire(blocking=False)
+        self._busy.add(None)
         self._await(self._hooks.aclose(), self._in_hooks)
         self._await(self._pools.close())
         idle_loops.give_back(self._loop)
@@ -215,7 +220,8 @@ class Sandbox:
 
     def run_due(self) -> list[Ran]:
         """Runs everything that is due now, and what it submits. Returns the attempts."""
-        before, outermost = len(self.runs), self._running.acquire(blocking=False)
+        before = len(self.runs)
+        self._busy.add(threading.get_ident())
         try:
             while dispatches := self._weighted.next(self._duties.claim) if self._weighted else self._duties.claim():
                 for dispatch in dispatches:
@@ -225,14 +231,19 @@ class Sandbox:
                         f"more than {ENDLESS} runs at {rfc3339(self.now)}: do the jobs submit each other without end?"
                     )
         finally:
-            if outermost:
-                self._running.release()
+            self._busy.discard(threading.get_ident())
         return self.runs[before:]
 
     def _committed(self) -> None:
-        """Follows each commit of an eager sandbox. The jobs of a handler wait for its end."""
-        if not self._running.locked():
-            self.run_due()
+        """Follows each commit of an eager sandbox. Threads take turns, and the jobs of a handler wait for its end."""
+        if CURRENT.get() is not None or self._busy & {None, threading.get_ident()}:
+            return
+        if self._turn.acquire(timeout=_TURN_SECONDS):
+            try:
+                if not self._busy:
+                    self.run_due()
+            finally:
+                self._turn.release()
 
     def advance(self, duration: float | str | timedelta) -> list[Ran]:
         """Moves the clock, and runs each job when it is due and its limits have room. Returns the attempts."""

@@ -14,6 +14,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
@@ -143,7 +144,7 @@ class ThreadedLink:
     async def run(self, txn: Transaction[T]) -> T:
         """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         deadline = time.monotonic() + self._link.seconds
-        return await asyncio.wrap_future(self._thread.get().submit(self._in_time, txn, deadline))
+        return await asyncio.wrap_future(self._thread.get().submit(copy_context().run, self._in_time, txn, deadline))
 
     def _in_time(self, txn: Transaction[T], deadline: float) -> T:
         if time.monotonic() >= deadline:

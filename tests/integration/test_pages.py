@@ -238,7 +238,7 @@ def test_the_examples_of_the_python_reference_run(owner_url, monkeypatch):
         scope |= {"customer": "Ada", "response": SimpleNamespace(status_code=200)}
         scope |= {"request_id": ContextVar("request_id", default="7f3a")}
         for example in examples:
-            code = example.replace("postgresql://rota:secret@127.0.0.1/rota", owner_url)
+            code = example.replace("postgresql://app:secret@127.0.0.1/app", owner_url)
             done = eval(compile(code, code, "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), scope)
             if done is not None:
                 asyncio.run(done)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sqlite3
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from contextvars import ContextVar
 from unittest.mock import Mock
@@ -15,6 +16,8 @@ from rota import App, Context, Retry, UsageError, after, current_run, every
 from rota.sched.handlers.several_apps import together
 from rota.testing import Sandbox
 from sqlalchemy.orm import Session
+
+from tests.waiting import BOUND
 
 app = App("shop")
 LOOPS = []
@@ -66,6 +69,12 @@ async def test_an_eager_sandbox_runs_what_is_due_after_each_submit():
         ship.call().submit(connection=Mock())
         ship.call().submit(after("1h"))
         assert (len(sandbox.runs), len(sandbox.advance("2h"))) == (5, 1)
+
+
+def test_each_thread_finds_its_eager_job_done(monkeypatch):
+    monkeypatch.setattr("rota.testing._TURN_SECONDS", BOUND)
+    with Sandbox(app, eager=True) as sandbox, ThreadPoolExecutor(4) as threads:
+        assert list(threads.map(lambda _: sandbox.client.wait(own_loop.call().submit(), 0), range(8))) == [7] * 8
 
 
 @pytest.mark.parametrize("own", [False, True], ids=["another database", "its own"])

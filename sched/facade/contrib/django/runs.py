@@ -24,11 +24,11 @@ _RESET = """reset session authorization; reset role; reset all; close all; unlis
 select pg_advisory_unlock_all()"""
 
 
-def after_start() -> Iterator[None]:
-    """Closes the connections that the project has opened while it was imported."""
+def close_after_import() -> None:
+    """Closes the connections that the project has opened while it was imported. No run would use them."""
     for connection in connections.all(initialized_only=True):
-        connection.close()
-    yield
+        if not connection.in_atomic_block:
+            connection.close()
 
 
 def as_request(_: Context) -> Iterator[None]:
@@ -55,30 +55,30 @@ def own_connections() -> Iterator[None]:
 def _replace(used: Any) -> None:
     """Django's object for a connection has state, too: its log of queries, and the schema of django-tenants."""
     del connections[used.alias]
-    with suppress(db.Error):
-        if getattr(used, "pool", None) and _reset(used):
-            with used.wrap_database_errors:
-                used._configure_connection(used.connection)  # noqa: SLF001 - the pool has called it only once
-            used.close()
-        if used.in_atomic_block:
-            used.close()
-        used.close_if_unusable_or_obsolete()
-        if used.connection is not None and not used.closed_in_transaction and _reset(used):
-            _adopt(connections[used.alias], used)
-
-
-def _reset(used: Any) -> bool:
-    """Resets a session of Postgres. Returns False if there is no connection that could be kept."""
-    if used.connection is None or used.in_atomic_block:
-        return False
     try:
-        if used.vendor == "postgresql":
-            with used.wrap_database_errors, closing(used.connection.cursor()) as cursor:
-                cursor.execute(_RESET)
+        with used.wrap_database_errors:
+            if used.connection is not None and used.autocommit and not used.in_atomic_block and _keep(used):
+                return
     except db.Error:
+        connections[used.alias].connection = None
+    with suppress(db.Error):
         used.close()
+
+
+def _keep(used: Any) -> bool:
+    """Resets the session of a connection that a later run will get. Returns whether this thread keeps it, and not a pool."""
+    if not (pooled := bool(getattr(used, "pool", None))):
+        used.close_if_unusable_or_obsolete()
+    if used.connection is None:
         return False
-    return True
+    if used.vendor == "postgresql":
+        with closing(used.connection.cursor()) as cursor:
+            cursor.execute(_RESET)
+    if pooled:
+        used._configure_connection(used.connection)  # noqa: SLF001 - the pool has called it only once
+    else:
+        _adopt(connections[used.alias], used)
+    return not pooled
 
 
 def _adopt(fresh: Any, used: Any) -> None:

@@ -47,7 +47,9 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
             os.environ.update(environment(config.values()))
         if words and words[0] in LOADING:
             words = [
-                f"{WORKER}:{word}" if APP.fullmatch(word) and before != "--queue" else word
+                APP.sub(rf"{WORKER}:\g<0>", word)
+                if all(map(APP.fullmatch, word.split(","))) and before != "--queue"
+                else word
                 for before, word in zip(["", *words], words, strict=False)
             ]
         try:
