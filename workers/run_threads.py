@@ -66,7 +66,10 @@ def _start(serve: Callable[[], None]) -> None:
 
 def _close_django() -> None:
     """Closes Django's connections of this thread. Django does that only in the threads of requests."""
-    if db := sys.modules.get("django.db"):
+    if runs := sys.modules.get("rota.contrib.django.runs"):
+        with suppress(Exception):  # as below
+            runs.close_in_helper()
+    elif db := sys.modules.get("django.db"):
         with suppress(Exception):  # Django may be half imported, and a broken connection must not end the thread
             configured = sys.modules["django.conf"].settings.configured
             for connection in db.connections.all(initialized_only=True) if configured else ():

@@ -78,3 +78,8 @@ def in_process(fails: bool = False) -> list:  # noqa: FBT001, FBT002
 @task
 def as_task(*, fails=False):
     return in_thread(fails)
+
+
+@app.handler(retry=ONCE)
+async def in_helper(fails: bool = False) -> list:  # noqa: FBT001, FBT002
+    return await asyncio.to_thread(in_thread, fails)

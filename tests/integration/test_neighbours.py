@@ -86,6 +86,17 @@ def test_200_runs_of_20_tenants_find_only_what_they_have_set(members, tmp_path):
     assert sorted(seen) == [(f"t{n}", [f"billing t{n}"]) for n in range(100, 104)]
 
 
+def test_a_pool_of_django_gets_its_connections_back_without_a_trace(members, tmp_path):
+    till, pool = Till(tmp_path, members.store), 'DATABASES["default"]["OPTIONS"]["pool"] = {"min_size": 1}'
+    (tmp_path / "pooled.py").write_text(SETTINGS.replace("600", "0") + pool)
+    more = {"DJANGO_SETTINGS_MODULE": "pooled", "PYTHONPATH": f"{tmp_path}:{till.env['PYTHONPATH']}"}
+    members.program, members.env = (*DJANGO, "rota"), members.env | till.env | more
+    members.start("worker")
+    for kind in ("in_helper", "in_task", "in_thread", "in_helper"):
+        before, *_ = members.client.wait(members.client.submit(call(kind), tenant="t1"), BOUND)
+        assert before[:2] == [None, None]
+
+
 def test_threads_that_hang_stall_nobody_and_are_reported(members):
     client, worker = members.client, members.start("worker", "hanging_app:app", "hanging_app:other")
     with pytest.raises(RunFailed, match="timeout"):

@@ -5,6 +5,7 @@ Languages, time zones and URL configurations need no reset, because they are con
 
 from __future__ import annotations
 
+import math
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
@@ -50,6 +51,13 @@ def own_connections() -> Iterator[None]:
     finally:
         for used in connections.all(initialized_only=True):
             _replace(used)
+
+
+def close_in_helper() -> None:
+    """Closes the connections of a thread that a run has only borrowed. A pool gets them back with fresh sessions."""
+    for used in connections.all(initialized_only=True):
+        used.close_at = -math.inf
+        _replace(used)
 
 
 def _replace(used: Any) -> None:
