@@ -13,6 +13,7 @@ from django.db import connection
 from django.utils import translation
 from django_tasks import task
 from rota import App, Retry, current_run
+from sentry_sdk.integrations.logging import LoggingIntegration
 
 
 class ToFile(sentry_sdk.transport.Transport):
@@ -22,7 +23,8 @@ class ToFile(sentry_sdk.transport.Transport):
                 file.write(json.dumps(event, default=str) + "\n")
 
 
-sentry_sdk.init(dsn="http://key@127.0.0.1/1", transport=ToFile, auto_enabling_integrations=False)
+LOGS = LoggingIntegration(level=logging.INFO, event_level=logging.ERROR)
+sentry_sdk.init(dsn="http://key@127.0.0.1/1", transport=ToFile, integrations=[LOGS], auto_enabling_integrations=False)
 app = App("neighbours")
 LANGUAGES = ("de", "fr", "pl", "ja")
 ONCE = Retry(attempts=1)
