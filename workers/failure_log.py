@@ -7,11 +7,13 @@ import logging
 import sys
 import traceback
 from contextvars import copy_context
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.masks import mask_text
 from rota.sched.handlers.context import REPORTING
+from rota.workers import sentry_scopes
 
 if TYPE_CHECKING:
     import asyncio
@@ -61,7 +63,7 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     message = "run %s is dead: %s (handler %s)"
     record = log.makeRecord(log.name, logging.ERROR, path, line, message, values, raised, function)
     record.exc_text = text.rstrip()
-    in_run(attempt, log.handle, record)
+    in_run(attempt, sentry_scopes.log_death, partial(log.handle, record), error)
 
 
 def where_thread(ident: int, below: CodeType) -> TracebackType | None:

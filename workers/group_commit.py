@@ -75,8 +75,8 @@ def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, St
 
 def _execute(store: Store, connection: sa.Connection, runs: list[list[Write]]) -> None:
     """Executes the writes of each run. The position of a WriteFailed is that of its run."""
-    reset = store.between_runs(connection) if len(runs) > 1 else []
-    runs = [writes and writes + reset for writes in runs]
+    if len(runs) > 1 and (reset := store.between_runs(connection)):
+        runs = [writes and writes + reset for writes in runs]
     try:
         store.execute_writes(connection, [write for writes in runs for write in writes])
     except WriteFailed as failed:

@@ -45,7 +45,7 @@ class Pending:
 
     def add(self, more: Pending) -> Pending:
         """Adds all of `more`, or raises UsageError. Returns the sum."""
-        check_limits(len(self) + len(more), self.size + more.size)
+        check_limits(len(self.writes) + len(self.jobs) + len(more.writes) + len(more.jobs), self.size + more.size)
         if self is NOTHING:
             return more
         self.writes += more.writes
@@ -81,7 +81,8 @@ def hand_over(
     `execute` gets the writes of each run, and `drive` runs statements of the store.
     """
     refused: dict[RunKey, Standing] = yield settle([end for end, _ in runs])
-    runs = [(end, NOTHING if end.key in refused else pending) for end, pending in runs]
+    if refused:
+        runs = [(end, NOTHING if end.key in refused else pending) for end, pending in runs]
     if any(writes := [pending.writes for _, pending in runs]):
         yield execute(writes)
     if jobs := [job for end, pending in runs if end.kind == "succeeded" for job in pending.jobs]:

@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 import sys
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 _OF_A_RUN = ("user", "tags", "extra", "contexts", "breadcrumbs")
 
@@ -27,7 +30,7 @@ def begin() -> None:
 
 
 def exported() -> dict[str, Any] | None:
-    """What a run has told Sentry, as JSON values. The process of an isolated handler sends it to the worker, which logs the death."""
+    """The user, tags and breadcrumbs of a run, as JSON values. The process of an isolated handler sends it to the worker, which logs the death."""
     if not (sdk := _sdk()):
         return None
     event = sdk.get_isolation_scope().apply_to_event({}, {}) or {}
@@ -47,3 +50,14 @@ def adopt(facts: dict[str, Any] | None) -> None:
     """Gives the events of the current scope what `exported` has returned."""
     if facts and (sdk := _sdk()):
         sdk.get_isolation_scope().add_event_processor(lambda event, _: event | facts)
+
+
+def log_death(log: Callable[[], None], error: BaseException) -> None:
+    """Logs a death, and makes sure of one event. Since its version 3, the SDK makes none of a log record by default."""
+    if not (sdk := _sdk()) or sdk.VERSION.startswith("2."):
+        log()
+        return
+    before = sdk.last_event_id()
+    log()
+    if sdk.last_event_id() == before:
+        sdk.capture_exception(error)

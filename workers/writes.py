@@ -46,7 +46,7 @@ def of_text(text: str, parameters: object, dialect: str) -> Pending:
         values = tuple([_copy(given[name], name) for name in statement.names])
         writes.append(Write(statement, values))
         size += sum(map(_size, values))
-    return Pending(writes, [], size)
+    return Pending(writes, [], size, {})
 
 
 def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pending:

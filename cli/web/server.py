@@ -32,6 +32,7 @@ from rota.cli.web.run_actions import Work, Works
 from rota.cli.web.screens import SCREENS
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
 from rota.sched.model.filters import RUN_FILTERS
+from rota.sched.model.results import is_spoiled
 from rota.sched.store import open_store
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -59,6 +60,7 @@ _TEMPLATES = jinja2.Environment(
 )
 _TEMPLATES.filters |= WORDS
 _TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS)
+_TEMPLATES.tests.update(spoiled=is_spoiled)
 
 
 def console(settings: Settings, access: Access) -> Starlette:

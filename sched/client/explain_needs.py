@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import short
+from rota.sched.client import explain_past
 from rota.sched.client.reasons import Reason
 from rota.sched.model.needs import OPEN
+from rota.sched.model.results import is_spoiled
 
 if TYPE_CHECKING:
     from rota.sched.store.status import StatusView
@@ -47,3 +49,11 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
 def of_member(member: str, reason: Reason) -> Reason:
     """The reason of a member, as one of its waiter."""
     return reason._replace(text=f"It needs job {short(member)}: {reason.text}")
+
+
+def with_dead_member(reason: Reason, member: JobView) -> Reason:
+    """A member that has failed after its completion cannot be redriven, so its own remedy applies."""
+    if reason.code != "dead_member" or not (member.dead and is_spoiled(member.dead[0].get("errors"))):
+        return reason
+    own = explain_past.dead(member.dead[0])
+    return Reason(reason.code, f"{reason.text} {own.text}", own.remedy)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, Unreachable
 from rota.sched.base.ids import id_range
 from rota.sched.client.explain import explain
-from rota.sched.client.explain_needs import of_member
+from rota.sched.client.explain_needs import of_member, with_dead_member
 from rota.sched.client.show import showing
 from rota.sched.client.targets import naming
 from rota.sched.store.common.submit_needs import submit_jobs
@@ -105,7 +105,11 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         view = JobView(span.low, None)
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
     status = known or (yield from single(store.status()))
-    return view, [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
+    reasons = [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
+    if view.needs and len(view.needs["dead"]) == 1:
+        member = yield from single(store.show(view.needs["dead"][0], None, 1))
+        reasons = [with_dead_member(each, member) for each in reasons]
+    return view, reasons
 
 
 def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:

@@ -41,6 +41,7 @@ from rota.sched.client.client import Client
 from rota.sched.handlers.app import App
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
+from rota.sched.handlers.several_apps import together
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.shared_links import SharedLink
@@ -55,7 +56,7 @@ from rota.workers.judge_attempt import judge
 from rota.workers.simulated import ByWeights, SimulatedWorker, Trusted
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterator
+    from collections.abc import Callable, Coroutine, Iterator, Sequence
     from contextlib import AbstractContextManager
     from contextvars import Context as Variables
     from typing import Self
@@ -145,17 +146,22 @@ class Sandbox:
     """Runs the jobs of an app in a test. Until it is closed, it gets the jobs of `call.submit()` and `App.client`, from all threads.
 
     Args:
-        app: the app whose jobs to run.
+        app: the app whose jobs to run, or a list of apps.
         start: the time at the beginning. Default: now.
         limits: False switches off the limits of the handlers, with their rates and breakers.
         eager: True runs each job that is due as soon as its submit has committed, without a call of `run_due`.
     """
 
-    def __init__(self, app: App, start: datetime | None = None, *, limits: bool = True, eager: bool = False) -> None:
-        if not isinstance(app, App):
-            raise UsageError(f"app is {quoted(app)}: give a rota.App")
+    def __init__(
+        self, app: App | Sequence[App], start: datetime | None = None, *, limits: bool = True, eager: bool = False
+    ) -> None:
+        apps: Sequence[Any] = app if isinstance(app, list | tuple) and app else [app]
+        if not all(isinstance(each, App) for each in apps):
+            raise UsageError(f"app is {quoted(app)}: give a rota.App, or a list of them")
         check_flags(limits=limits, eager=eager)
-        self.app, self._limits = app.load(), limits
+        app = together(each.load() for each in apps)
+        self.app: App = app
+        self._limits = limits
         self.now = datetime.now(UTC) if start is None else utc(start, "start")
         """The time of the store. `advance` moves it."""
         self.runs: list[Ran] = []

@@ -5,6 +5,9 @@ import json
 import logging
 import os
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from contextvars import copy_context
 from pathlib import Path
 
 import sentry_sdk
@@ -23,7 +26,7 @@ class ToFile(sentry_sdk.transport.Transport):
                 file.write(json.dumps(event, default=str) + "\n")
 
 
-LOGS = LoggingIntegration(level=logging.INFO, event_level=logging.ERROR)
+LOGS = LoggingIntegration(level=logging.INFO)
 sentry_sdk.init(dsn="http://key@127.0.0.1/1", transport=ToFile, integrations=[LOGS], auto_enabling_integrations=False)
 app = App("neighbours")
 LANGUAGES = ("de", "fr", "pl", "ja")
@@ -85,3 +88,13 @@ def as_task(*, fails=False):
 @app.handler(retry=ONCE)
 async def in_helper(fails: bool = False) -> list:  # noqa: FBT001, FBT002
     return await asyncio.to_thread(in_thread, fails)
+
+
+@app.handler(retry=ONCE)
+def in_own_thread(fails: bool = False) -> list:  # noqa: FBT001, FBT002
+    def as_django_advises():
+        with closing(connection):
+            return in_thread(fails)
+
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(copy_context().run, as_django_advises).result()

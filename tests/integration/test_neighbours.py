@@ -92,7 +92,7 @@ def test_a_pool_of_django_gets_its_connections_back_without_a_trace(members, tmp
     more = {"DJANGO_SETTINGS_MODULE": "pooled", "PYTHONPATH": f"{tmp_path}:{till.env['PYTHONPATH']}"}
     members.program, members.env = (*DJANGO, "rota"), members.env | till.env | more
     members.start("worker")
-    for kind in ("in_helper", "in_task", "in_thread", "in_helper"):
+    for kind in ("in_helper", "in_task", "in_thread", *["in_own_thread"] * 3, "in_helper"):
         before, *_ = members.client.wait(members.client.submit(call(kind), tenant="t1"), BOUND)
         assert before[:2] == [None, None]
 

@@ -13,7 +13,7 @@ from rota.sched.model.names import HandlerRow
 from rota.testing import Sandbox
 from rota.workers.judge_attempt import judge
 
-from tests.store.stores import POSTGRES, on, on_every_store
+from tests.store.stores import MARIADB, POSTGRES, on, on_every_store
 from tests.store.test_writes import INSERT, Worker, send
 
 
@@ -224,6 +224,15 @@ async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limit
     runs[1].write("insert into charge select 11, setting::int from pg_settings where name = 'lock_timeout'")
     await worker.commit(runs)
     assert (place.sql("select cents from charge order by id"), worker.groups) == ([7, 7, None, 50, 7, 7], [3])
+
+
+@on(MARIADB)
+async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, place):
+    runs = worker.begin(3)
+    for n, (ctx, value) in enumerate(zip(runs, ("@cents", "@cents := 7", "@cents"), strict=True)):
+        ctx.write(f"insert into charge values ({n}, {value})")
+    await worker.commit(runs)
+    assert place.sql("select cents from charge order by id") == [None, 7, None]
 
 
 @on(POSTGRES)

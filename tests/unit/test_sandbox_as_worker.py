@@ -11,10 +11,12 @@ from contextvars import ContextVar
 from unittest.mock import Mock
 
 import pytest
+import sentry_sdk
 import sqlalchemy as sa
 from rota import App, Context, Retry, UsageError, after, current_run, every
 from rota.sched.handlers.several_apps import together
 from rota.testing import Sandbox
+from sentry_sdk.integrations.logging import LoggingIntegration
 from sqlalchemy.orm import Session
 
 from tests.waiting import BOUND
@@ -148,9 +150,8 @@ def twin(name, **options):
 
 
 def test_the_queue_decides_which_of_several_apps_runs_a_job():
-    both = together([twin("shop"), twin("mailer")])
-    with Sandbox(both) as sandbox:
-        assert [each.name for each in sandbox.client.apply(both)] == ["shop", "mailer"]
+    with Sandbox([twin("shop"), twin("mailer")]) as sandbox:
+        assert [each.name for each in sandbox.client.apply(sandbox.app)] == ["shop", "mailer"]
         assert {run.result for run in sandbox.advance("61m")} == {"shop", "mailer"}
         assert "handler_clash" not in sandbox.client.status().degraded
 
@@ -159,3 +160,42 @@ def test_the_queue_decides_which_of_several_apps_runs_a_job():
 def test_apps_whose_jobs_look_alike_cannot_share_a_worker(other, why):
     with pytest.raises(UsageError, match=why):
         together([twin("shop"), other])
+
+
+@pytest.mark.parametrize("level", [None, logging.ERROR])
+def test_a_death_is_one_event_of_sentry_whether_or_not_log_records_are_events(level):
+    app, events = App("shop"), []
+    logs = LoggingIntegration(event_level=level)
+
+    @app.handler(retry=Retry(attempts=1))
+    def fails():
+        raise ValueError
+
+    class ToList(sentry_sdk.transport.Transport):
+        def capture_envelope(self, envelope):
+            events.extend(filter(None, [envelope.get_event()]))
+
+    client = sentry_sdk.Client(
+        "http://key@127.0.0.1/1", transport=ToList, integrations=[logs], default_integrations=False
+    )
+    with sentry_sdk.isolation_scope() as scope, Sandbox(app) as sandbox:
+        scope.set_client(client)
+        fails.call().submit()
+        sandbox.run_due()
+    assert [event["exception"]["values"][0]["type"] for event in events] == ["ValueError"]
+
+
+def test_explain_offers_no_redrive_of_a_member_that_has_failed_after_its_completion():
+    app = App("shop")
+
+    @app.handler
+    def step(ctx: Context):
+        with ctx.transaction():
+            pass
+        raise ValueError
+
+    with Sandbox(app) as sandbox:
+        waiter = step.call().submit(needs=[step.call()])
+        sandbox.run_due()
+        (reason,) = [each for each in sandbox.client.explain(waiter.id) if each.remedy]
+        assert (reason.code, reason.remedy.split()[:2]) == ("dead_member", ["rota", "discard"])

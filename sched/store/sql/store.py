@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
+from rota.sched.model.sql_text import SqlText
 from rota.sched.store.common.changes import carry_out
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import gap_locks
@@ -56,6 +57,7 @@ from rota.sched.store.sql.submit import Submits
 from rota.sched.store.sql.sweep import Sweep
 from rota.sched.store.sql.waits import limit_connecting
 from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.user_writes import Write
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 
@@ -73,6 +75,10 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
 T = TypeVar("T")
+_ONE_ROW = (
+    "select (select 1 union all select 1 from information_schema.user_variables where variable_value is not null)"
+)
+_NO_VARIABLES = SqlText(_ONE_ROW, (_ONE_ROW,), ())
 
 LISTEN_SECONDS = 0.1
 """The interval at which a process looks for changes by other processes in SQLite."""
@@ -271,6 +277,11 @@ class SqlStore(
             return txn
         latest: Any = gap_locks.LatestChanges(self)
         return txn.with_steps(lambda: carry_out(latest, target, change))
+
+    @staticmethod
+    def between_runs(connection: sa.Connection) -> list[Write]:
+        """MariaDB cannot reset a session inside a transaction. So a run that sets a variable fails its group, and then commits alone."""
+        return [Write(_NO_VARIABLES, ())] if getattr(connection.dialect, "is_mariadb", False) else []
 
     @staticmethod
     def seal(connection: sa.Connection) -> AbstractContextManager[None]:

@@ -188,6 +188,19 @@ class Handlers(TestCase):
         self.sandbox.run_due()
         assert entries() == ["kept"]
 
+    def test_a_rollback_undoes_a_cancel_an_update_and_a_replacement(self):
+        job = jobs.note.call("it's :kept").submit(key="k")
+        for change in (
+            lambda: app.client.cancel(job.id),
+            lambda: app.client.update(job.id, args=jobs.note.call("changed").args),
+            lambda: jobs.note.call("newer").submit(key="k", on_conflict="replace"),
+        ):
+            with suppress(ZeroDivisionError), transaction.atomic():
+                change()
+                raise ZeroDivisionError
+        self.sandbox.run_due()
+        assert entries() == ["it's :kept"]
+
     def test_a_write_that_escapes_gets_a_warning(self):
         for alias, remedy in (("default", "django.atomic() in its place"), ("other", "safe to repeat")):
             jobs.escapes.call(alias).submit()

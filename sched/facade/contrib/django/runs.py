@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from contextlib import closing, contextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from django import db
@@ -17,7 +18,7 @@ from django.urls import set_script_prefix
 from rota.contrib.django.handler_transaction import Atomic
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rota.sched.handlers.context import Context
 
@@ -25,11 +26,26 @@ _RESET = """reset session authorization; reset role; reset all; close all; unlis
 select pg_advisory_unlock_all()"""
 
 
-def close_after_import() -> None:
-    """Closes the connections that the project has opened while it was imported. No run would use them."""
+def prepare_connections() -> None:
+    """Closes the connections that the project has opened while it was imported, and lets Django's pools reset theirs."""
     for connection in connections.all(initialized_only=True):
         if not connection.in_atomic_block:
             connection.close()
+    for alias, database in connections.settings.items():
+        if pool := database["OPTIONS"].get("pool"):
+            wrapper: Any = connections[alias]
+            wrapper.close_pool()
+            options = pool if isinstance(pool, dict) else {}
+            database["OPTIONS"]["pool"] = {**options, "reset": partial(_reset_pooled, wrapper, options.get("reset"))}
+
+
+def _reset_pooled(wrapper: Any, users: Callable[[Any], None] | None, connection: Any) -> None:
+    """A pool calls this for each connection that any thread returns."""
+    connection.autocommit = True
+    connection.execute(_RESET)
+    wrapper._configure_connection(connection)  # noqa: SLF001 - the pool calls it only for a new connection
+    if users:
+        users(connection)
 
 
 def as_request(_: Context) -> Iterator[None]:
@@ -54,7 +70,7 @@ def own_connections() -> Iterator[None]:
 
 
 def close_in_helper() -> None:
-    """Closes the connections of a thread that a run has only borrowed. A pool gets them back with fresh sessions."""
+    """Closes the connections of a thread that a run has only borrowed."""
     for used in connections.all(initialized_only=True):
         used.close_at = -math.inf
         _replace(used)
@@ -74,19 +90,15 @@ def _replace(used: Any) -> None:
 
 
 def _keep(used: Any) -> bool:
-    """Resets the session of a connection that a later run will get. Returns whether this thread keeps it, and not a pool."""
-    if not (pooled := bool(getattr(used, "pool", None))):
-        used.close_if_unusable_or_obsolete()
-    if used.connection is None:
+    """Resets the session of a connection that this thread keeps for a later run. Returns False if it does not keep it."""
+    used.close_if_unusable_or_obsolete()
+    if used.connection is None or used.settings_dict["OPTIONS"].get("pool"):
         return False
     if used.vendor == "postgresql":
         with closing(used.connection.cursor()) as cursor:
             cursor.execute(_RESET)
-    if pooled:
-        used._configure_connection(used.connection)  # noqa: SLF001 - the pool has called it only once
-    else:
-        _adopt(connections[used.alias], used)
-    return not pooled
+    _adopt(connections[used.alias], used)
+    return True
 
 
 def _adopt(fresh: Any, used: Any) -> None:

@@ -16,7 +16,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from unittest import mock
 
-import sqlalchemy as sa
 from asgiref.sync import AsyncToSync, SyncToAsync, async_to_sync
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from rota import testing
@@ -25,9 +24,7 @@ from rota.contrib.django.clients import InOrmThread
 from rota.contrib.django.handler_transaction import execute, open_transaction
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.context import CURRENT
-from rota.sched.store.sql import tables
-from rota.sched.store.transaction import Query, Steps
-from rota.sched.store.transaction import transaction as steps
+from rota.sched.store.sql import undo_log
 from rota.sched.store.user_writes import WriteFailed
 
 if TYPE_CHECKING:
@@ -36,7 +33,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rota.sched.handlers.app import App
-    from rota.sched.model.job import NewJob
+    from rota.sched.store.transaction import Transaction
     from rota.sched.store.user_writes import Write
     from rota.testing import Ran
 
@@ -61,17 +58,19 @@ class Sandbox(testing.Sandbox):
         else:
             project.add_tasks(app)
         self._database = connections[config.store_alias() or DEFAULT_DB_ALIAS]
-        self._uncommitted: dict[str, list[str]] = {}
-        """The jobs of Django's open transaction, with the savepoints that were open at their submit."""
+        self._uncommitted: list[tuple[set[str], list[str]]] = []
+        """For each request in Django's open transaction, the savepoints around it, and the statements that undo it."""
         self._patches = ExitStack()
         self._due = False
         """Whether an eager sandbox has jobs that wait for the end of Django's transaction."""
         super().__init__(app, start, limits=limits, eager=eager)
+        self._own_client.run(undo_log.install())
         if eager:
             self.async_client._link = InOrmThread(self.client._link)  # noqa: SLF001 - the sandbox's own clients
             self._patches.enter_context(mock.patch.object(transaction.Atomic, "__exit__", self._after_blocks()))
         for owner, name, wrapper in (
-            (self._store, "submit", self._note_jobs),
+            (self._store, "submit", self._record),
+            (self._store, "change", self._record),
             (self._store, "execute_writes", self._write),
             (self._database, "savepoint_rollback", self._roll_back),
             (self._database, "rollback", self._roll_back),
@@ -109,19 +108,21 @@ class Sandbox(testing.Sandbox):
 
     # Rollbacks.
 
-    def _note_jobs(self, submit: Callable[..., Any], jobs: Sequence[NewJob], **options: Any) -> Any:
-        if connections[self._database.alias] is self._database and borrowed.in_transaction(self._database):
-            self._uncommitted |= {job.id: [*self._database.savepoint_ids] for job in jobs}
-        return submit(jobs, **options)
+    def _record(self, request: Callable[..., Transaction[Any]], *args: Any, **options: Any) -> Transaction[Any]:
+        txn = request(*args, **options)
+        if connections[self._database.alias] is not self._database or not borrowed.in_transaction(self._database):
+            return txn
+        self._uncommitted.append(({*self._database.savepoint_ids}, log := []))
+        return undo_log.recorded(txn, log)
 
     def _roll_back(self, roll_back: Callable[..., None], *savepoint: str) -> None:
         roll_back(*savepoint)
-        if undone := [job for job, inside in self._uncommitted.items() if {*savepoint} <= {*inside}]:
-            for job in undone:
-                del self._uncommitted[job]
+        undone = [each for inside, log in self._uncommitted if {*savepoint} <= inside for each in log]
+        self._uncommitted = [each for each in self._uncommitted if not {*savepoint} <= each[0]]
+        if undone:
             ctx = CURRENT.get()
             block = ctx and open_transaction(ctx)
-            (block.drive if block else self._own_client.run)(_delete(undone))  # the block may be ending
+            (block.drive if block else self._own_client.run)(undo_log.undo(undone))  # the block may be ending
 
     def _commit(self, commit: Callable[[], None]) -> None:
         commit()
@@ -171,9 +172,3 @@ def _outcome(function: Callable[..., Any], *args: Any) -> tuple[Any, BaseExcepti
         return function(*args), None
     except BaseException as error:  # noqa: BLE001 - the caller raises it
         return None, error
-
-
-@steps()
-def _delete(jobs: list[str]) -> Steps[None]:
-    yield Query(sa.delete(tables.job).where(tables.job.c.id.in_(jobs)))
-    yield Query(sa.delete(tables.key).where(tables.key.c.job_id.in_(jobs)))

@@ -33,5 +33,5 @@ def __getattr__(reference: str) -> App:
         each.run_hooks.insert(0, Hook(runs.as_request, "around_run", "ctx"))  # outermost, as other hooks may use caches
         for handler in each.handlers.values():
             handler.thread_hook = runs.own_connections
-    runs.close_after_import()
+    runs.prepare_connections()
     return app

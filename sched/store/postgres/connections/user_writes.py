@@ -74,7 +74,7 @@ def before_writes(patience: Patience) -> str:
 def between_runs(connection: sa.Connection) -> list[Write]:
     """The statements that give the next run the session as it is now. None are needed in a database without functions of the user."""
     driver: Any = connection.connection.driver_connection
-    values = driver.execute(_SESSION, prepare=False).fetchone()
+    values = driver.execute(_SESSION).fetchone()
     return [Write(_RESET, ()), Write(_RESTORE, values), Write(_DISCARD, ())] if values else []
 
 

@@ -110,14 +110,33 @@ class _Waiting(psycopg.BaseConnection[Any]):
         return value
 
     def ask(self, statements: bytes) -> Generator[Any, Any, list[PGresult]]:
-        """Sends statements in one message, for `wait`. Unlike `execute`, this also returns the results before an error."""
-        self.pgconn.send_query(statements)
-        results: list[PGresult] = yield from generators.execute(self.pgconn)
-        return results
+        """Sends statements in one message, for `wait`. Unlike `execute`, this also returns the results before an error.
 
-    def _check_unsealed(self, method: str) -> None:
+        The driver's own loop releases the GIL twice as often. Each time, a busy worker switches to another thread.
+        """
+        server, results = self.pgconn, list["PGresult"]()
+        server.send_query(statements)
+        if unsent := server.flush():
+            yield from generators.send(server)  # it may read the answer, too
+        try:
+            while True:
+                if not unsent and (yield waiting.Wait.R):
+                    server.consume_input()
+                while not server.is_busy():
+                    if (result := server.get_result()) is None:
+                        return results
+                    results.append(result)
+                unsent = 0
+        except psycopg.OperationalError:
+            if results and results[-1].status == ExecStatus.FATAL_ERROR:  # it says why the server has closed
+                return results
+            raise
+
+    def _has_to(self, method: str) -> bool:
+        """Whether there is a transaction to end. SQLAlchemy ends each one again after its seal has."""
         if self.sealed:
             raise forbidden(f"the driver's {method}()")
+        return self.pgconn.transaction_status != TransactionStatus.IDLE
 
     def _give_up(self, error: BaseException) -> None:
         if isinstance(error, _LeftError) or (self.committing and not isinstance(error, Exception)):
@@ -128,12 +147,12 @@ class Connection(_Waiting, psycopg.Connection[Any]):
     """A synchronous connection."""
 
     def commit(self) -> None:
-        self._check_unsealed("commit")
-        super().commit()
+        if self._has_to("commit"):
+            super().commit()
 
     def rollback(self) -> None:
-        self._check_unsealed("rollback")
-        super().rollback()
+        if self._has_to("rollback"):
+            super().rollback()
 
     def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
         try:
@@ -149,12 +168,12 @@ class AsyncConnection(_Waiting, psycopg.AsyncConnection[Any]):
     """An asyncio connection."""
 
     async def commit(self) -> None:
-        self._check_unsealed("commit")
-        await super().commit()
+        if self._has_to("commit"):
+            await super().commit()
 
     async def rollback(self) -> None:
-        self._check_unsealed("rollback")
-        await super().rollback()
+        if self._has_to("rollback"):
+            await super().rollback()
 
     async def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
         try:

@@ -1,0 +1,55 @@
+"""Undoes committed requests in the store of a sandbox, for the rollback of a transaction in another database.
+
+Triggers record the statement that reverses each change of a row.
+"""
+
+# ruff: noqa: S608 - the names are those of Rota's tables, and SQLite quotes the values
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+import sqlalchemy as sa
+from rota.sched.store.sql import tables as t
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from rota.sched.store.transaction import Transaction
+
+T = TypeVar("T")
+
+
+@transaction()
+def install() -> Steps[None]:
+    yield Query(sa.text("create table rota_undo (statement text)"))
+    for table in (t.job, t.run, t.key, t.need, t.expected, t.event):
+        names = [f'"{column.name}"' for column in table.columns]
+        row = " || ', ' || ".join(f"quote(old.{name})" for name in names)
+        same = " || ' and ' || ".join(
+            f"""'"{each.name}" = ' || quote(new."{each.name}")""" for each in table.primary_key
+        )
+        remove = f"'delete from {table.name} where ' || {same}"
+        restore = f"'replace into {table.name} ({', '.join(names)}) values (' || {row} || ')'"
+        for change, undos in (("insert", [remove]), ("update", [restore, remove]), ("delete", [restore])):
+            record = "".join(f"insert into rota_undo values ({each});" for each in undos)
+            yield Query(
+                sa.text(f"create trigger {table.name}_{change} after {change} on {table.name} begin {record} end")
+            )
+
+
+def recorded(txn: Transaction[T], log: list[str]) -> Transaction[T]:
+    """The same transaction, which also puts the statements that undo it into `log`."""
+
+    def steps() -> Steps[T]:
+        yield Query(sa.text("delete from rota_undo"))
+        value = yield from txn.steps()
+        log[:] = [each for (each,) in (yield Query(sa.text("select statement from rota_undo order by rowid")))]
+        return value
+
+    return txn.with_steps(steps)
+
+
+@transaction()
+def undo(log: list[str]) -> Steps[None]:
+    for statement in reversed(log):
+        yield Query(sa.text(statement.replace(":", r"\:")))
