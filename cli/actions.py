@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.cli.options import option
 from rota.sched.base.arguments import check_filled
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import RUN_FILTERS
@@ -149,7 +150,7 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
         if not value.strip():
             default = ", or none for the default" if name in {"tz", "misfire", "overlap"} else ""
             raise UsageError(f"the field {name} is empty: give a value{default}")
-        words.append(f"--{name}" if name in flags else f"--{name}={value}")
+        words.append(f"--{name}" if name in flags else option(name, value))
     if targets:
         words += ["--", *targets] if any(each.startswith("-") for each in targets) else targets
     elif not any(form.get(name) for name in action.scope if name != "limit"):

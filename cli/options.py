@@ -23,6 +23,8 @@ _AS_LISTED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d")
 """A time as Rota's lists print it. They print UTC, without an offset."""
 _DATE = re.compile(r"([A-Za-z]{3},?\s)?\d+([-/.])\d+\2\d")
 
+ANSWERS = {"yes": True, "true": True, "no": False, "false": False}
+"""The texts for a filter that is a flag."""
 MAY_BE_EMPTY = "may be empty"
 """Marks an option for which an empty value has a meaning of its own, or does no harm: `Annotated[text(...), MAY_BE_EMPTY]`."""
 
@@ -97,6 +99,8 @@ def _filter_option(name: str, about: About) -> Any:
     """The option for a filter."""
     if about.form == "pairs":
         return Annotated[list[str] | None, typer.Option(metavar=about.metavar, help=about.help)]
+    if about.form == "flag":
+        return Annotated[bool | None, typer.Option(f"--{name}/--no-{name}", help=about.help)]
     if about.form == "time":
         return text(about.help, about.metavar, callback=lambda value: moment(value, f"--{name}"))
     return text(about.help, about.metavar)
@@ -113,6 +117,13 @@ def given_keywords(options: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in keywords(options).items() if value is not None}
 
 
+def option(name: str, value: str) -> str:
+    """A field of the console as the option of a command."""
+    if name in RUN_FILTERS and RUN_FILTERS[name].form == "flag" and value.lower() in ANSWERS:
+        return f"--{name}" if ANSWERS[value.lower()] else f"--no-{name}"
+    return f"--{name}={value}"
+
+
 def options_for(filters: Mapping[str, Any]) -> list[str]:
     """Returns a client's filters as the options of a command."""
     words = []
@@ -120,7 +131,7 @@ def options_for(filters: Mapping[str, Any]) -> list[str]:
         if RUN_FILTERS[name].form == "pairs":
             words += [f"--{name}={key}={each}" for key, each in value.items()]
         else:
-            words.append(f"--{name}={rfc3339(value) if RUN_FILTERS[name].form == 'time' else value}")
+            words.append(option(name, rfc3339(value) if RUN_FILTERS[name].form == "time" else str(value)))
     return words
 
 

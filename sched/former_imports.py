@@ -1,4 +1,4 @@
-"""Former paths of modules, which stores of other people import. Each leads to the same module as its present path."""
+"""Former paths of modules, which programs and stores of other people import. Each leads to the same module as its present path."""
 
 from __future__ import annotations
 
@@ -26,7 +26,21 @@ MOVED = {
     f"{_STORE}.limiting": f"{_STORE}.common.limits",
     f"{_STORE}.overdue": f"{_STORE}.common.overdue",
     f"{_STORE}.conformance.house": f"{_STORE}.conformance.testbed",
+    "rota.workers.turns": "rota.workers.inbox.weights",
+    "rota.workers.wear": "rota.workers.processes.recycling",
 }
+_FOLDERS = {
+    ("rota.sched.handlers", "rota.sched.apps"): "app load_app",
+    ("rota.workers", "rota.workers.attempts"): "attempt judge_attempt results",
+    (
+        "rota.workers",
+        "rota.workers.commits",
+    ): "connection_pools group_commit orm_sessions transaction write_lanes writes",
+    ("rota.workers", "rota.workers.inbox"): "messages message_upkeep",
+    ("rota.workers", "rota.workers.processes"): "parent_link process_metrics worker_processes",
+    ("rota.workers", "rota.workers.running"): "blocked_loop call_handler context executor failure_log isolated",
+}
+MOVED |= {f"{old}.{name}": f"{new}.{name}" for (old, new), names in _FOLDERS.items() for name in names.split()}
 
 
 class Finder:

@@ -14,6 +14,7 @@ import contextlib
 import gc
 import inspect
 import os
+import re
 import secrets
 import signal
 import subprocess
@@ -205,13 +206,19 @@ def migrate_with_roles(url: str, shared: str | None = None) -> None:
     grant_rights(url)
 
 
+_EXISTS = "select to_regclass(%s)"
+"""Older schemas lack some tables."""
+
+
 def grant_rights(url: str) -> None:
     """Runs the documented grants that follow each migration."""
     with psycopg.connect(trust.as_role("owner", url)) as connection:
         for kind in ("worker", "client", "reader"):
             for line in trust.grants(kind).splitlines():
-                # Older schemas lack this table.
-                if "rota.need" not in line or connection.execute("select to_regclass('rota.need')").fetchone()[0]:
+                if (
+                    not (one := re.search(r" on (rota\.\w+)", line))
+                    or connection.execute(_EXISTS, one.groups()).fetchone()[0]
+                ):
                     connection.execute(line)
 
 

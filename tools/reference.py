@@ -20,9 +20,9 @@ import rota.cli.main  # adds the commands to the app
 import rota.commands
 import typer.main
 from rota.cli.common import EXIT_CODES, app
+from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.durations import duration_text
 from rota.sched.client.redrive import Which
-from rota.sched.handlers.app import ScheduleOptions
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.dead import DeadResult

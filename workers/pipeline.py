@@ -36,18 +36,17 @@ from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, until_first
 from rota.sched.model.attempts import SPOILED, Begins, End
-from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.run import entry
 from rota.sched.model.states import is_idle, of_later_release
-from rota.workers import failure_log
-from rota.workers.attempt import Attempt, Bundle, DeliveredRun
+from rota.workers.attempts.attempt import Attempt, Bundle, DeliveredRun
+from rota.workers.attempts.handover import NOTHING
+from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, judge
 from rota.workers.breaker_reports import BreakerReports
-from rota.workers.garbage import Threshold
-from rota.workers.handover import NOTHING
-from rota.workers.judge_attempt import after_lost_commit, has_failed, judge
-from rota.workers.message_upkeep import MessageUpkeep
-from rota.workers.messages import FairQueue, Messages, WeightedQueue
-from rota.workers.write_lanes import WriteLanes
+from rota.workers.commits.write_lanes import WriteLanes
+from rota.workers.inbox.message_upkeep import MessageUpkeep
+from rota.workers.inbox.messages import FairQueue, Messages, WeightedQueue
+from rota.workers.running import failure_log
+from rota.workers.runtime.garbage import Threshold
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -61,8 +60,8 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun, Standing
     from rota.sched.model.metrics import Refusal
     from rota.sched.store.protocol import AsyncLink, Store
-    from rota.workers.connection_pools import Pools
-    from rota.workers.executor import Ended, Executor
+    from rota.workers.commits.connection_pools import Pools
+    from rota.workers.running.executor import Ended, Executor
 
 log = logging.getLogger(__name__)
 
@@ -261,7 +260,6 @@ class Pipeline:
                 run,
                 pick(self.handlers[run.handler], batch[run.key].queue),
                 now,
-                NO_POLICY if run.policy is None else _policy(run.key, run.policy),
                 checkpoint=run.checkpoint,
                 unknown_after=after,
             )
@@ -597,12 +595,3 @@ def _log_death(attempt: Attempt, end: End, refusal: Standing | None) -> None:
 def _average(means: dict[str, float], queue: str, value: float) -> None:
     """Adds a value to a moving mean of about the last 50."""
     means[queue] = 0.98 * means.get(queue, value) + 0.02 * value
-
-
-def _policy(key: RunKey, text: str) -> Policy:
-    """Returns the policy of the run's job. Ignores an invalid policy, which a newer version of Rota may have stored."""
-    try:
-        return Policy.from_json(json.loads(text))
-    except Exception as error:  # noqa: BLE001 - a row can contain anything
-        log.error("run %s: ignoring its own policy: %s", key, error)  # noqa: TRY400 - the message is enough
-        return NO_POLICY

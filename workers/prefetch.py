@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rota.sched.broker.protocol import Consumer
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
-    from rota.workers.messages import WeightedQueue
+    from rota.workers.inbox.messages import WeightedQueue
     from rota.workers.pipeline import Pipeline
 
 log = logging.getLogger(__name__)

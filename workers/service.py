@@ -21,13 +21,13 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.apps.several_apps import picker, queues_of
 from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable, UsageError
 from rota.sched.base.weights import parse_queues
 from rota.sched.broker import open_broker
 from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
-from rota.sched.handlers.several_apps import apps_in, picker, queues_of
 from rota.sched.member import monitor
 from rota.sched.member.heartbeat import join
 from rota.sched.member.lifecycle import (
@@ -44,29 +44,29 @@ from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from rota.sched.store.protocol import WorkerLimits
-from rota.workers import event_loop, run_threads
-from rota.workers.blocked_loop import WorkerHeartbeat
-from rota.workers.connection_pools import Pools
-from rota.workers.context import RunContext
-from rota.workers.executor import PATIENCE, Executor
-from rota.workers.forks import separate_forks
-from rota.workers.isolated import Isolated, until
-from rota.workers.parent_link import State
+from rota.workers.commits.connection_pools import Pools
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
-from rota.workers.process_metrics import ProcessMetrics, of_app
+from rota.workers.processes.parent_link import State
+from rota.workers.processes.process_metrics import ProcessMetrics, of_app
+from rota.workers.processes.recycling import resident_memory, why_worn
+from rota.workers.running.blocked_loop import WorkerHeartbeat
+from rota.workers.running.context import RunContext
+from rota.workers.running.executor import PATIENCE, Executor
+from rota.workers.running.isolated import Isolated, until
+from rota.workers.runtime import event_loop, run_threads
+from rota.workers.runtime.forks import separate_forks
 from rota.workers.undo_losses import pardon
-from rota.workers.wear import resident_memory, why_worn
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
-    from rota.sched.handlers.app import App
+    from rota.sched.apps.app import App
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
     from rota.sched.model.attempts import Begun
     from rota.sched.store.protocol import AsyncLink
-    from rota.workers.parent_link import ParentLink
+    from rota.workers.processes.parent_link import ParentLink
 
 log = logging.getLogger(__name__)
 
@@ -85,7 +85,7 @@ def run_worker(
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
     another store. Later, the worker waits until both are usable again.
     """
-    for each in apps_in(app):
+    for each in app.apps:
         default.use_store(settings.store, each)
     worker = Worker(settings, app, prepare, parent)
     gc.freeze()  # or each full collection would examine all imported modules. Objects of runs are collected as usual
@@ -285,7 +285,7 @@ class Worker:
 
     async def announce(self, link: AsyncLink, member: int | None = None) -> None:
         """Announces this worker's handlers, limits and queues to the store. Logs handler names that other apps also use."""
-        store, apps = self._store, apps_in(self._app)
+        store, apps = self._store, self._app.apps
         announce = partial(store.declare, member) if isinstance(store, WorkerLimits) else store.announce
         undeclared = set(self._queues) - queues_of(self._app)
         for app in apps:
@@ -302,7 +302,7 @@ class Worker:
             await self._end_link.run(self._store.limits(EnforceLimits()))
 
     def _handler_rows(self) -> list[HandlerRow]:
-        return [row for app in apps_in(self._app) for row in rows_of(app)]
+        return [row for app in self._app.apps for row in rows_of(app)]
 
     async def _announce_again(self, member: int) -> None:
         """Repeats the announcement, because the store forgets handlers that no worker has announced for a while."""
@@ -310,15 +310,6 @@ class Worker:
             await self.announce(self._end_link, member)
         except (Unreachable, StoreFault) as error:
             log.warning("cannot announce the handlers: %s", error)
-
-    async def _keep_declared(self, member: int) -> None:
-        """Declares the limits again if a worker of version 0.2.0 has overwritten them."""
-        if self._limited and isinstance(self._store, WorkerLimits):
-            try:
-                if not await self._end_link.run(self._store.is_declared(member, self._handler_rows())):
-                    await self._declare(member)
-            except (Unreachable, StoreFault) as error:
-                log.info("cannot check the limits: %s", error)
 
     async def _broker_up(self) -> None:
         for drift in await self._consumer.declare():
@@ -373,7 +364,6 @@ class Worker:
                 self._compare_often(pipeline),
                 self._watch_handlers(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
-                every(settings.beat, lambda: self._keep_declared(member)),
                 every(min(10.0, settings.longest_hold / 4), lambda: self._guard(pipeline)),
             )
             if stop.is_set():
@@ -491,7 +481,7 @@ class Worker:
     def _report(self, trust: Trust, pipeline: Pipeline, *, final: bool = False) -> Mapping[str, Any]:
         """Returns the figures with those of each handler and queue."""
         trends = self._stats.trends.packed(final=final)
-        others = {name: app.name for app in apps_in(self._app)[1:] for name in app.handlers}
+        others = {name: app.name for app in self._app.apps[1:] for name in app.handlers}
         apps = {"app": self._app.name, **({"apps": others} if others else {})}
         return {**self._figures(trust, pipeline), "trends": {**apps, **trends}}
 

@@ -2,33 +2,31 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Any, cast
 
+from rota.sched.apps.several_apps import picker
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
-from rota.sched.handlers.several_apps import apps_in, picker
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.scheduler.simulated import DEFAULTS
 from rota.sched.store.values import NewMember
-from rota.workers.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import judge
 from rota.workers.breaker_reports import Outcomes
-from rota.workers.group_commit import end_alone
-from rota.workers.judge_attempt import judge
-from rota.workers.turns import Turns
+from rota.workers.commits.group_commit import end_alone
+from rota.workers.inbox.weights import Turns
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from rota.sched.apps.app import App
     from rota.sched.client.client import Client
-    from rota.sched.handlers.app import App
     from rota.sched.model.attempts import Dispatch, End, Standing
     from rota.sched.store.protocol import WorkerLimits
-    from rota.workers.connection_pools import Pools
+    from rota.workers.commits.connection_pools import Pools
 
 
 class Trusted:
@@ -67,7 +65,7 @@ class SimulatedWorker:
         self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
         self._outcomes = Outcomes(f"worker {self.member}")
         self.announce()
-        if limits and any(handler.limit for each in apps_in(app) for handler in each.handlers.values()):
+        if limits and any(handler.limit for each in app.apps for handler in each.handlers.values()):
             self._run(self._store.limits(EnforceLimits()))
 
     def announce(self) -> None:
@@ -76,10 +74,10 @@ class SimulatedWorker:
 
     @staticmethod
     def _queues_of(app: App) -> list[str]:
-        return sorted({handler.queue for each in apps_in(app) for handler in each.handlers.values()})
+        return sorted({handler.queue for each in app.apps for handler in each.handlers.values()})
 
     def _declare(self, member: int | None) -> None:
-        for app in apps_in(self.app):
+        for app in self.app.apps:
             rows = []
             for handler in app.handlers.values():
                 options = {name: value for name, value in handler.options.items() if self._limits or name != "limit"}
@@ -103,9 +101,8 @@ class SimulatedWorker:
             return begins.refused[key]
         (run,) = begins.begun
         delivered = DeliveredRun(None, Work(*key, message.dispatch), key, message.queue, 0.0)
-        policy = Policy.from_json(json.loads(run.policy)) if run.policy else NO_POLICY
         handler = picker(self.app)(self.app.handlers[run.handler], message.queue)
-        return Attempt(delivered, run, handler, time.monotonic(), policy, checkpoint=run.checkpoint)
+        return Attempt(delivered, run, handler, time.monotonic(), checkpoint=run.checkpoint)
 
     def end(self, attempt: Attempt, value: Any, error: BaseException | None, *, defers: bool = False) -> End:
         """Stores the end of an attempt whose handler has returned `value` or raised `error`. Leaves its error in `attempt.error`.

@@ -48,7 +48,7 @@ def apply(
     other apps, or those that people have submitted. So you can run it at each deploy, on several hosts at once. It changes all
     schedules or none, never undoes a pause, and does not restart a schedule that has ended.
     """
-    from rota.sched.handlers.load_app import load_app  # noqa: PLC0415 - keeps `rota --help` fast
+    from rota.sched.apps.load_app import load_app  # noqa: PLC0415 - keeps `rota --help` fast
 
     loaded = load_app(common.settings("store", "app", store=store, app=app).app)
     with common.client(store) as client:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.commands import crontab_doubts as doubts
-from rota.cli.text_files import undecoded
+from rota.cli.files.text_files import undecoded
 from rota.sched.base.duration_syntax import is_bare
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import logs
-from rota.cli.commands.members import Queues  # noqa: TC002 - Typer reads the annotation
+from rota.cli.commands.scheduler_worker import Queues  # noqa: TC002 - Typer reads the annotation
 from rota.cli.commands.web import address_of, load_server, open_socket
 from rota.cli.common import DEV_FILE, DEV_FOLDER, command
 from rota.cli.options import BROKER, moment, text
@@ -40,7 +40,7 @@ from rota.sched.member.settings import Settings
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from rota.sched.handlers.app import App
+    from rota.sched.apps.app import App
     from rota.sched.store.protocol import AsyncLink, Store
     from rota.sched.store.views import Row
 
@@ -79,8 +79,8 @@ def dev(
     found = Settings.from_env(os.environ, app=_reference(app), queues=queues, drain_timeout=5, **options).need("app")
     prepare = partial(logs.configure_member, options["log_level"] or "warning", as_json=output.scripted.get())
     prepare()
-    from rota.sched.handlers.load_app import load_app  # noqa: PLC0415 - as in all commands
-    from rota.workers import event_loop  # noqa: PLC0415
+    from rota.sched.apps.load_app import load_app  # noqa: PLC0415 - as in all commands
+    from rota.workers.runtime import event_loop  # noqa: PLC0415
     from rota.workers.service import queue_weights  # noqa: PLC0415
 
     before = _sources()

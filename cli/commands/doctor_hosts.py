@@ -52,7 +52,7 @@ def _reported(members: Sequence[Row], figure: str, kind: type | UnionType) -> Ro
 
 
 def _unknown(members: Sequence[Row], figure: str) -> str:
-    """Members of earlier releases report nothing, and neither do those that have just started."""
+    """Members that have just started report nothing."""
     silent = sum(member.get(figure) is None for member in members)
     return f"; not reported by {count_text(silent, 'member')}" if silent else ""
 

@@ -1,167 +1,56 @@
-"""The commands that set up the store and run its members: migrate, scheduler, worker."""
+"""`rota members` lists the jobs that a job needs."""
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from contextlib import suppress
+from typing import TYPE_CHECKING, Annotated
 
 import typer
-from rota.cli import common, logs
+from rota.cli import common
 from rota.cli.common import command
-from rota.cli.options import BROKER, STORE, flag, text
-from rota.cli.render import output
-from rota.cli.system import need_unix
-from rota.sched.base import deprecation
+from rota.cli.options import STORE, text
+from rota.cli.render import output, rows
+from rota.sched.base.errors import ResultLost
+from rota.sched.base.ids import RunKey
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rota.sched.member.settings import Settings
-    from rota.workers.parent_link import ParentLink
-
-MEMBER = {
-    **STORE,
-    **BROKER,
-    "lease": text("Time without a heartbeat after which a member counts as dead. Default: 15s.", "D"),
-    "beat": text("Time between two heartbeats. Default: 5s.", "D"),
-    "ack_timeout": text("The consumer_timeout of your RabbitMQ. Default: 30m.", "D"),
-    "drain_timeout": text("Time limit for finishing work after SIGTERM. Default: 30s.", "D"),
-    "log_level": text("debug, info, warning or error. Default: info.", "LEVEL"),
-}
-Queues = Annotated[
-    list[str] | None,
-    typer.Option(
-        metavar="QUEUE",
-        help="Serve only this queue. Repeatable. A weight, as in urgent:8, is its share of a busy worker. Default: all queues of the app.",
-    ),
-]
+    from rota.sched.client.client import Client
+    from rota.sched.model.needs import BatchMember
 
 
 @command(
-    "rota migrate",
-    "rota migrate --sql > schema.sql",
-    options={**STORE, "sql": flag("--sql", "Only print the schema for an empty database, not the changes to yours.")},
+    "rota members report-7",
+    "rota members report-7 --state dead --json",
+    options={"state": text("Only members in this state, such as running, succeeded or dead.", "STATE"), **STORE},
 )
-def migrate(store: str | None, *, sql: bool) -> None:
-    """Create or update the store's schema.
-
-    You can safely run this command again, and on several hosts at once.
-    """
-    from rota.sched.store import open_store  # noqa: PLC0415
-    from rota.sched.store.common.doctor import side_effects  # noqa: PLC0415
-
-    opened = open_store(common.settings("store", store=store).store)
-    if sql:
-        statements = opened.migration_sql()
-        output.report({"sql": statements}, statements, write=output.exactly)
-    else:
-        version, url = opened.migrate(), opened.masked_url
-        output.report({"store": url, "version": version}, f"{url} is at version {version}")
-        for warning in side_effects(opened):
-            output.complain(f"warning: {warning.text}: {warning.remedy}")
-
-
-@command(
-    "rota scheduler",
-    "rota scheduler --drain-timeout 10s",
-    options={
-        **MEMBER,
-        "batch": text("The most jobs to claim at once. Default: 500.", "N"),
-        "confirm_window": text("The most messages to publish ahead of the broker's confirms. Default: 2000.", "N"),
-        "reconcile_after": text(
-            "Time after which a run that has not started may have lost its message. Default: 120s.", "D"
-        ),
-        "history_keep": text("Time to keep ended runs after the end of their day (UTC). Default: 14d.", "D"),
-        "history_days": text("Deprecated: use --history-keep.", "N"),
-    },
-)
-def scheduler(**options: Any) -> None:
-    """Run a scheduler.
-
-    It runs until SIGTERM or SIGINT, then finishes its work. It logs to stderr, with --json as JSON lines.
-    """
-    need_unix("`rota scheduler`")
-    settings = _start("store", "broker", **options)
-    from rota.sched.scheduler.service import run_scheduler  # noqa: PLC0415
-
-    raise typer.Exit(run_scheduler(settings))
-
-
-@command(
-    "rota worker billing:app",
-    "rota worker billing:app --queue mail --concurrency 50 --processes 2",
-    "rota worker billing:app --queue urgent:8 --queue bulk:1",
-    "rota worker billing:app mailer:app",
-    "rota worker billing:app --max-memory 500MB",
-    options={
-        **MEMBER,
-        "concurrency": text("The most runs at a time in each process. Default: 16.", "N"),
-        "processes": text("The number of processes. Default: 1.", "N"),
-        "max_runs": text("Replace a process after this many runs. Default: never.", "N"),
-        "max_memory": text("Replace a process that uses more memory, such as 500MB. Default: never.", "SIZE"),
-        "prefetch": text(
-            "The messages to hold for each queue. By default, this follows the rate at which runs start.", "N"
-        ),
-    },
-)
-def worker(
-    app: Annotated[
-        list[str] | None, typer.Argument(metavar="MODULE:app...", help="The apps to run. Default: ROTA_APP.")
-    ] = None,
-    queue: Queues = None,
-    **options: Any,
+def members(
+    job: Annotated[str, typer.Argument(metavar="ID", help="The job's id, a unique prefix of the id, or its key.")],
+    state: str | None,
+    store: str | None,
 ) -> None:
-    """Run a worker for one app or several.
+    """List the jobs that a job needs.
 
-    It runs until SIGTERM or SIGINT, then finishes its runs. It logs to stderr, with --json as JSON lines.
+    Each member has a line with its id, its state, and its result or the reason why it has none. `rota show` prints their numbers.
     """
-    need_unix("`rota worker`")
-    queues = tuple(queue or ()) or None
-    settings = _start("store", "broker", "app", app=",".join(app) if app else None, queues=queues, **options)
-    from rota.workers.service import queue_weights, refuse_green_threads, run_worker  # noqa: PLC0415
-    from rota.workers.worker_processes import run_children  # noqa: PLC0415
-
-    prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
-    loaded = _load(settings)
-    if settings.processes > 1 or settings.replaces_processes:
-        queue_weights(loaded, settings)  # an error is reported once, and not by each process
-        refuse_green_threads()
-        raise typer.Exit(run_children(settings, partial(work, prepare)))
-    raise typer.Exit(run_worker(settings, loaded, prepare))
+    found = False
+    with common.client(store) as client:
+        for member in client.members(job, state=state):
+            found = True
+            _print(member)
+    if not found:
+        output.say(f"no {state} members" if state else "no members")
 
 
-def work(prepare: Callable[[], None], settings: Settings, parent: ParentLink) -> int:
-    """Runs a worker process under a parent. `prepare` is called first, there and in each process of an isolated handler."""
-    from rota.workers.service import run_worker  # noqa: PLC0415
-
-    prepare()
-    return run_worker(settings, _load(settings), prepare, parent)
-
-
-def _start(*needed: str, **options: Any) -> Settings:
-    """Reads the settings of a member and prepares its process. Warnings about the settings wait until logging is set up."""
-    warnings: list[str] = []
-    deprecation.outlet.set(warnings.append)
-    settings = common.settings(*needed, **options)
-    _prepare(settings.log_level, as_json=output.scripted.get())
-    for warning in warnings:
-        deprecation.log_once(warning)
-    return settings
+def _print(member: BatchMember) -> None:
+    result = None
+    with suppress(ResultLost):  # the reason says so
+        result = member.result if member.succeeded else None
+    more = member.reason or ("" if result is None else rows.brief(result))
+    row = {"job_id": member.job_id, "state": member.state, "reason": member.reason, "result": result}
+    output.report(row, f"{member.job_id}  {member.state:9}  {more}".rstrip())
 
 
-def _prepare(log_level: str, *, as_json: bool) -> None:
-    """Prepares a process of a member: hides its environment and sets up logging."""
-    from rota.sched.member.lifecycle import hide_environment  # noqa: PLC0415
-
-    hide_environment()
-    logs.configure_member(log_level, as_json=as_json)
-    deprecation.outlet.set(deprecation.log_once)
-
-
-def _load(settings: Settings) -> Any:
-    from rota.sched.handlers.load_app import load_app  # noqa: PLC0415
-    from rota.sched.member.lifecycle import enable_own_loggers  # noqa: PLC0415
-
-    app = load_app(settings.app)
-    enable_own_loggers()
-    return app
+def dead_members(client: Client, job: str) -> list[RunKey]:
+    """The dead runs of a job's members. Raises NotFound for an unknown job."""
+    runs = (run for member in client.members(job, state="dead") for run in client.dead(job=member.job_id))
+    return [RunKey(run["job_id"], run["scheduled_for"]) for run in runs]

@@ -8,8 +8,8 @@ import typer
 from rota.cli import common
 from rota.cli.common import command
 from rota.cli.definition import DEFINITION, given
+from rota.cli.files.text_files import ENCODING
 from rota.cli.options import OF_JOBS, count, flag, keywords, text
-from rota.cli.text_files import ENCODING
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 
@@ -44,8 +44,8 @@ def preview(
 
     With --batch, options such as --tz and --after apply to each line that does not have a key of that name.
     """
+    from rota.cli.commands.preview_batch import answer_batch  # noqa: PLC0415
     from rota.cli.render.preview import show_schedule  # noqa: PLC0415
-    from rota.cli.render.preview_batch import answer_batch  # noqa: PLC0415
 
     if (expr is None) == (batch is None):
         raise UsageError("give an expression, or --batch FILE: rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris")

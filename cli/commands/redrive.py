@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.commands.needs import dead_members
+from rota.cli.commands.members import dead_members
 from rota.cli.common import command
 from rota.cli.options import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, count, flag, json_object, keywords, several, text
 from rota.cli.render import output

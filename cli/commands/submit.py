@@ -7,9 +7,10 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
-from rota.cli import common, text_files
+from rota.cli import common
 from rota.cli.common import add_group, command
 from rota.cli.definition import DEFINITION, advise_queue, defined, given, when_of
+from rota.cli.files import text_files
 from rota.cli.options import REASON, STORE, count, flag, json_object, text
 from rota.cli.render import output
 from rota.sched.base.durations import rfc3339, seconds

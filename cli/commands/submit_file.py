@@ -21,10 +21,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import typer
-from rota.cli.cells import Cells
-from rota.cli.job_rows import Row, Rows
+from rota.cli.files.cells import Cells
+from rota.cli.files.read_rows import Row, Rows
+from rota.cli.files.row_to_job import ColumnError, RowJobs
 from rota.cli.render import output
-from rota.cli.row_jobs import ColumnError, RowJobs
 from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.client import plans
 from rota.sched.model.job import KEY_SECONDS

@@ -14,7 +14,7 @@ from rota.sched.client.lists import check_state
 from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common import waiters
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.submit_needs import check_migrated, keeping_needs
+from rota.sched.store.common.submit_needs import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:
@@ -70,7 +70,6 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
 @transaction(reads=True)
 def _count(store: waiters.Waiting, target: str, named: int) -> Steps[tuple[str, Counted]]:
     check_target(target)
-    yield from check_migrated(store)
     job = yield from find_job(store, target)
     return job, (yield from store.member_states(job, named))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Any
 
-from rota.cli.options import moment
+from rota.cli.options import ANSWERS, moment, option
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import RUN_FILTERS, split_pairs
 
@@ -26,6 +26,10 @@ def keywords(filters: Mapping[str, str]) -> dict[str, Any]:
             found[name] = moment(value, name)
         elif RUN_FILTERS[name].form == "pairs":
             found[name] = split_pairs([value], name)
+        elif RUN_FILTERS[name].form == "flag":
+            if value.lower() not in ANSWERS:
+                raise UsageError(f"{name} is {value!r}: write yes or no")
+            found[name] = ANSWERS[value.lower()]
     return found
 
 
@@ -39,6 +43,6 @@ def limit_of(query: Mapping[str, str]) -> int:
 
 def searched(command: str, query: Mapping[str, str], names: Collection[str], *more: str) -> dict[str, Any]:
     """The fields of a screen, the filters of its address that its rows lack, and the command that shows the same."""
-    options = [f"--{name}={value}" for name, value in filled(query, [*more, *names]).items()]
+    options = [option(name, value) for name, value in filled(query, [*more, *names]).items()]
     ignored = [name for name in filled(query, RUN_FILTERS) if name not in names]
     return {"names": names, "ignored": ignored, "command": shlex.join([*command.split(), *options])}

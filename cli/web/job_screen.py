@@ -9,7 +9,6 @@ from rota.cli.web.batches import batch
 from rota.cli.web.formats import duration
 from rota.cli.web.gaps import gaps
 from rota.cli.web.labels import described
-from rota.sched.model.backfill import MARK
 from rota.sched.model.run import seconds_between
 
 if TYPE_CHECKING:
@@ -48,14 +47,12 @@ def timeline(run: Row) -> list[tuple[Moment, str]]:
     """The events of a run in their order, each with the time since the run was due."""
     attempt, owner = run["attempt"], run["owner"]
     found = [Moment(run["due_at"], "due")]
+    if run.get("backfill"):
+        found.append(Moment(run["due_at"], run["backfill"]))
     if run["claimed_at"]:
         found.append(Moment(run["claimed_at"], "a scheduler took it and published its message"))
     for error in run["errors"] or []:
-        if not (isinstance(error, dict) and error.get("at")):
-            continue
-        if MARK in error:
-            found.append(Moment(error["at"], str(error.get("message"))))
-        else:
+        if isinstance(error, dict) and error.get("at"):
             what = "" if error.get("interruption") else f"{error.get('type')}: "
             found.append(Moment(error["at"], f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
     if run["begun_at"]:

@@ -6,7 +6,7 @@ submitted. `sched/store/common/apply.py` has the rules. A dry run is the same tr
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast, runtime_checkable
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
@@ -17,21 +17,32 @@ from rota.sched.store.common.apply import Applying, apply_schedules
 from rota.sched.store.transaction import Steps, Transaction
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
     from rota.sched.client.plans import Plan
-    from rota.sched.handlers.app import App
     from rota.sched.model.job import NewJob
     from rota.sched.store.protocol import Store
 
 
-def applying(store: Store, app: App, by: str, *, prune: bool, dry_run: bool) -> Plan[list[Applied]]:
+@runtime_checkable
+class AnyApp(Protocol):
+    """The part of `rota.App` that an apply reads."""
+
+    name: str
+
+    @property
+    def schedules(self) -> Mapping[str, Any]: ...
+    @property
+    def apps(self) -> Sequence[AnyApp]: ...
+    def load(self) -> object: ...
+
+
+def applying(store: Store, app: AnyApp, by: str, *, prune: bool, dry_run: bool) -> Plan[list[Applied]]:
     """Stores the schedules of an app, and changes those that differ. Returns what it has done, or would do with `dry_run`.
 
     Raises Conflict if a name belongs to another schedule. After an error, nothing has changed.
     """
-    from rota.sched.handlers.app import App  # noqa: PLC0415 - most clients need no handlers
-    from rota.sched.handlers.several_apps import apps_in  # noqa: PLC0415 - as above
-
-    if not isinstance(app, App):
+    if not isinstance(app, AnyApp):
         raise UsageError(f"app is {quoted(app)}: give a rota.App")
     check_flags(prune=prune, dry_run=dry_run)
     app.load()
@@ -39,7 +50,7 @@ def applying(store: Store, app: App, by: str, *, prune: bool, dry_run: bool) -> 
 
     def steps() -> Steps[list[Applied]]:
         done = []
-        for own in apps_in(app):
+        for own in app.apps:
             jobs = [_job(own, name) for name in own.schedules]
             done += yield from apply_schedules(cast("Applying", store), own.name, jobs, by, prune=prune)
         if not tried or any(each.what != "left" for each in done):  # else an earlier try has lost only its answer
@@ -50,7 +61,7 @@ def applying(store: Store, app: App, by: str, *, prune: bool, dry_run: bool) -> 
     return (yield from plans.surely(lambda _: txn, "apply again, which changes only what still differs"))
 
 
-def _job(app: App, name: str) -> NewJob:
+def _job(app: AnyApp, name: str) -> NewJob:
     declared = app.schedules[name]
     options: Any = {**declared.options, "name": name, "app": app.name}
     return requests.new_job(declared.call, declared.when, **options)

@@ -129,7 +129,7 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
             results = []
-            for row in _with_error(page.rows, which.error):
+            for row in [row for row in page.rows if _passes(row, which)]:
                 if row.get("job_id") in taken:  # the cancel of its job has included this run
                     continue
                 target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
@@ -149,11 +149,11 @@ def _walk(  # noqa: PLR0913 - the fields of the request
     return replace(_total(batches), more=more)
 
 
-def _with_error(rows: list[Row], text: str | None) -> list[Row]:
-    """The rows with this text in their errors. A store may apply the filter `error` only to runs that have ended."""
-    if text is None:
-        return rows
-    return [row for row in rows if mentions(text, None, row["errors"])]
+def _passes(row: Row, which: Filter) -> bool:
+    """Checks the filters that the store of someone else may not apply to live runs."""
+    if which.backfilled is not None and which.backfilled != bool(row.get("backfill")):
+        return False
+    return which.error is None or mentions(which.error, row.get("backfill"), row["errors"])
 
 
 def _total(parts: Sequence[Cancelled]) -> Cancelled:

@@ -19,8 +19,7 @@ from rota.sched.client.reasons import (
     time_text,
     unserved,
 )
-from rota.sched.model.backfill import MARK
-from rota.sched.model.held import is_paused, pause_of
+from rota.sched.model.held import is_paused
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -80,9 +79,9 @@ def _refused(run: Row) -> Iterator[Reason]:
 def _paused(run: Row, job: Row | None) -> Iterator[Reason]:
     if is_paused(run) and not (job and job["paused"]):
         text = f"{run_text(run)} waits, because its job is paused."
-        if pause := pause_of(run):
-            why = f": {pause['reason']}" if pause["reason"] else ""
-            text = f"{pause['by']} paused it at {time_text(pause['at'])}{why}."
+        if run.get("paused_by"):
+            why = f": {run['paused_reason']}" if run["paused_reason"] else ""
+            text = f"{run['paused_by']} paused it at {time_text(run['paused_at'])}{why}."
         yield Reason("paused", text, f"rota resume {short(run['job_id'])}")
 
 
@@ -166,8 +165,8 @@ def _last_error(run: Row) -> Row:
 def _interrupted(run: Row) -> str:
     """Says what interrupted the run, if its latest entry is an interruption and not an error."""
     last = _last_error(run)
-    if MARK in last:
-        return f" It was {last['message']}."
+    if run.get("backfill") and not last:
+        return f" It was {run['backfill']}."
     return f" It starts again, because {last['message']}." if last.get("interruption") else ""
 
 

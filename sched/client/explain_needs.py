@@ -42,7 +42,7 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
     text = "All jobs that it needs have ended."
     if "no_scheduler" in status.degraded:
         return Reason("no_scheduler", f"{text} No scheduler is running.", "rota scheduler")
-    more = "A scheduler decides about it once their results are stored, unless all schedulers are of version 0.2.0."
+    more = "A scheduler decides about it once their results are stored."
     return Reason("needs", f"{text} {more}", "rota status")
 
 

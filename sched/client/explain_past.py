@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.durations import duration_text
 from rota.sched.client.reasons import Reason, job_name, run_id, run_text, span_text, time_text
 from rota.sched.client.show import is_tick_of
-from rota.sched.model.backfill import is_backfilled, pause_at, times_since
+from rota.sched.model.backfill import pause_at, times_since
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.results import is_spoiled
 from rota.sched.model.run import seconds_between, shifted
@@ -51,11 +51,11 @@ def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Reason]
 
 def _without_backfilled(view: JobView) -> list[Row]:
     """The ended runs, without those whose tick a backfill has run again."""
-    seen, found = {run["scheduled_for"] for run in (*view.runs, *view.dead) if is_backfilled(run["errors"])}, []
+    seen, found = {run["scheduled_for"] for run in (*view.runs, *view.dead) if run.get("backfill")}, []
     for run in view.history:
         if run["scheduled_for"] not in seen:
             found.append(run)
-        if is_backfilled(run["errors"]):
+        if run.get("backfill"):
             seen.add(run["scheduled_for"])
     return found
 
@@ -109,7 +109,7 @@ def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
 
 def _delay(run: Row, status: StatusView) -> str:
     """Says what a late run has waited for. History does not record what kept it in the store, so this names what is known."""
-    if run["errors"] and run["errors"][is_backfilled(run["errors"]) :]:
+    if run["errors"]:
         return f"and had to start again: `rota show {run_id(run)}` says why."
     claim, begin = span_text(run["due_at"], run["claimed_at"]), span_text(run["claimed_at"], run["begun_at"])
     names = {f"queue:{run['queue']}", f"tenant:{run['tenant']}"}

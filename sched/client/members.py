@@ -13,7 +13,7 @@ from rota.sched.client.targets import named
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common import waiters
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.submit_needs import check_migrated, keeping_needs
+from rota.sched.store.common.submit_needs import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
 
@@ -76,7 +76,6 @@ def cancelling_members(
 
 @transaction(reads=True)
 def _find(store: waiters.Waiting, target: str, sender: Sender | None) -> Steps[str]:
-    yield from check_migrated(store)
     return (yield from find_job(store, target, sender))
 
 

@@ -112,6 +112,7 @@ class ReadMethods(Base):
             recent: as for `jobs`. With `until`, search the latest runs before that time. If the search has left out older history,
                 `searched_since` of the iterator is the time at which it began.
             error: only runs with this text in their reason or errors. Case does not matter.
+            backfilled: True selects only the runs of backfills, and False only the others.
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
             since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it.
         """

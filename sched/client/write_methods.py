@@ -24,10 +24,9 @@ if TYPE_CHECKING:
     from datetime import date, datetime
     from typing import Unpack
 
-    from rota.sched.client.apply import Applied
+    from rota.sched.client.apply import AnyApp, Applied
     from rota.sched.client.plans import Plan
     from rota.sched.client.redrive import Progress, Which
-    from rota.sched.handlers.app import App
     from rota.sched.model.backfill import Backfilled
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
@@ -305,7 +304,7 @@ class WriteMethods(Base):
         return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
 
     @request
-    def apply(self, app: App, *, prune: bool = False, dry_run: bool = False) -> Plan[list[Applied]]:
+    def apply(self, app: AnyApp, *, prune: bool = False, dry_run: bool = False) -> Plan[list[Applied]]:
         """Stores the schedules that an app declares with `app.schedule`, as `rota apply` does.
 
         Returns what has changed: for each schedule its `name`, `what` was done, and the differing fields `before` and `after`. It

@@ -21,7 +21,10 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base import submitter as _submitter
+
 if TYPE_CHECKING:
+    from rota.sched.apps.app import App as App
     from rota.sched.base.errors import Conflict as Conflict
     from rota.sched.base.errors import NotFound as NotFound
     from rota.sched.base.errors import NotMigrated as NotMigrated
@@ -38,7 +41,6 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client as Client
     from rota.sched.gateway.client import BrokerClient as BrokerClient
     from rota.sched.gateway.client_events import Event as Event
-    from rota.sched.handlers.app import App as App
     from rota.sched.handlers.context import Context as Context
     from rota.sched.handlers.context import RunFilter as RunFilter
     from rota.sched.handlers.context import current_run as current_run
@@ -77,13 +79,15 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import cron as cron
     from rota.sched.timing.schedule import every as every
 
+_submitter.load = lambda: import_module("rota.sched.client.default")
+
 _HOMES = {
     "base.errors": "Conflict NotFound NotMigrated Refused ResultLost RotaError RunFailed Superseded TimedOut Unreachable UsageError",
     "base.version": "__version__",
     "client.client": "AsyncClient Client",
     "gateway.client": "BrokerClient",
     "gateway.client_events": "Event",
-    "handlers.app": "App",
+    "apps.app": "App",
     "handlers.context": "Context RunFilter current_run",
     "handlers.exceptions": "Cancel NoRetry RetryAfter Snooze",
     "model.backfill": "Backfilled",

@@ -9,7 +9,7 @@ import pytest
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rota.sched.handlers.app import App
+    from rota.sched.apps.app import App
     from rota.testing import Sandbox
 
 

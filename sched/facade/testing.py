@@ -32,27 +32,28 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
+from rota.sched.apps.app import App
+from rota.sched.apps.several_apps import together
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import rfc3339, seconds, utc
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.storable import loads
 from rota.sched.client import default
 from rota.sched.client.client import Client
-from rota.sched.handlers.app import App
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
-from rota.sched.handlers.several_apps import together
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.transaction import Steps, Transaction, transaction
-from rota.workers import event_loop, failure_log, idle_loops
-from rota.workers.attempt import Attempt
-from rota.workers.call_handler import Origin
-from rota.workers.connection_pools import Pools
-from rota.workers.context import RunContext
-from rota.workers.judge_attempt import judge
+from rota.workers.attempts.attempt import Attempt
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.connection_pools import Pools
+from rota.workers.running import failure_log
+from rota.workers.running.call_handler import Origin
+from rota.workers.running.context import RunContext
+from rota.workers.runtime import event_loop, idle_loops
 from rota.workers.simulated import ByWeights, SimulatedWorker, Trusted
 
 if TYPE_CHECKING:

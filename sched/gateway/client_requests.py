@@ -153,7 +153,6 @@ def cancel(target: str | JobRef, reason: str | None, *, running: bool, members: 
     check_filled(target, "target")
     check_flags(members=members)
     change = Cancel("", reason, running=running)
-    # Schedulers of 0.2.0 refuse a command that has `members`, even if it is false.
     body = given({"id": target, "reason": change.reason, "running": change.running, "members": members or None})
     return Request(new_job_id(), "job.cancel", body, "cancelled", "you can safely cancel it again")
 

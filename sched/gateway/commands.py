@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import check_text
 from rota.sched.base.durations import instant
-from rota.sched.base.errors import NotMigrated, Refused, RotaError, UsageError
+from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.tracing import checked, following
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
@@ -44,8 +44,6 @@ from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
-from rota.sched.store.common.submit_needs import check_migrated, keeping_needs
-from rota.sched.store.transaction import Steps, transaction
 from rota.sched.timing.schedule import when_from_json
 
 if TYPE_CHECKING:
@@ -236,18 +234,8 @@ def _change(target: str, change: Change[Any], store: Store) -> Plan[dict[str, An
 
 
 def _cancel_with_members(target: str, change: Cancel, store: Store) -> Plan[dict[str, Any]]:
-    yield check_needs(store)
     how: dict[str, Any] = {"state": None, "limit": None, "everything": False, "dry_run": False, "progress": None}
     return changed((yield from cancelling(store, target, change, {}, members=True, **how)))
-
-
-@transaction(reads=True)
-def check_needs(store: Store) -> Steps[None]:
-    """Refuses a command about members if the store lacks their table. NotMigrated would keep all commands waiting for it."""
-    try:
-        yield from check_migrated(keeping_needs(store))
-    except NotMigrated as error:
-        raise Refused(str(error)) from None
 
 
 def _by(delivery: Delivery, user: str) -> str:

@@ -103,7 +103,6 @@ class Ingest(Inbox):
 
     async def _submit_with_members(self, delivery: Delivery, command: SubmitCommand) -> None:
         with self._alone(delivery):
-            await self.patiently(commands.check_needs(self._store), delivery)
             known = await self.patiently(self._store.handlers(sorted(command.handlers)), delivery)
             await self._keep([(delivery, commands.job_of(command, known))])
 

@@ -28,10 +28,10 @@ class Begun(NamedTuple):
     policy: the job's own policy.
     failures: the number of earlier errors of the run. Only the latest ones are kept, so it stops growing.
     catchup, missed: as in `rota.sched.timing.plan.NewRun`.
-    blocked: an earlier attempt blocked the event loop of its worker (`workers/blocked_loop.py`).
+    blocked: an earlier attempt blocked the event loop of its worker (`workers/running/blocked_loop.py`).
     limited: the run has limits, so it waits for a retry in the store, without a slot.
     unknown_at: the run's age in seconds, as text, when a worker first deferred it for an unknown argument. None after any other end.
-    returned: the run has entries in `errors`: it has failed, or was snoozed, handed back or backfilled. So its lags are no delay.
+    returned: the run has failed, or was snoozed, handed back or backfilled. So its lags are no delay.
     """
 
     key: RunKey
@@ -90,17 +90,8 @@ class Begins(NamedTuple):
 NO_RESULT = "null"
 """The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
 
-GOES_ON = ""
-"""The reason of such a run, until the handler ends. It can still fail, so `wait` and the jobs that need it wait for that end."""
-
 SPOILED = "after_commit"
 """The key in an error that came after the run's completion had committed."""
-
-COMMITTED = "committed checkpoints"
-"""The scope under which stores keep a copy of each run's latest committed checkpoint, among the keys. No sender has it.
-
-A dead or ended run has no checkpoint. A worker finds the copy when it begins a redriven or backfilled run.
-"""
 
 EndKind = Literal[
     "succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed", "pardon"
@@ -117,7 +108,7 @@ class End(NamedTuple):
     checkpoint: the attempt continues. `result` is for later attempts.
     progress: the attempt continues. `result` is for people.
     completed: a transaction of the handler has already ended the run, and this adds the result or error that came after it.
-        It replaces NO_RESULT and GOES_ON. If its own `result` is NO_RESULT, the handler has returned None. With `spoiled`, the run is dead.
+        It replaces NO_RESULT, and ends `goes_on`. If its own `result` is NO_RESULT, the handler has returned None. With `spoiled`, the run is dead.
     pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
 
     With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
@@ -129,6 +120,7 @@ class End(NamedTuple):
     hold_again: the run has failed several times before, so `hold` may be its own fault.
     spoiled: the handler has failed after the completion. Its error has the key SPOILED, so nothing repeats the run.
     policy: the job's own policy, which a spoiled run needs, and history does not keep.
+    goes_on: the handler has not ended with this success. It can still fail, so `wait` and the jobs that need it wait for its end.
     """
 
     key: RunKey
@@ -145,6 +137,7 @@ class End(NamedTuple):
     hold_again: bool = False
     spoiled: bool = False
     policy: str | None = None
+    goes_on: bool = False
 
     @property
     def dies(self) -> bool:

@@ -2,14 +2,10 @@
 
 A tick counts as missed only if the ledger says so: it has a row that ended without a success, or lies in a skipped series. A later
 success of that tick is newer than this row, so history keeps it at least as long. A tick without such a row is *unknown*.
-
-A backfilled run has an interruption with the key MARK as the first of its `errors`. That entry stays through retries, death, redrives
-and history, and members of every release keep it.
 """
 
 from __future__ import annotations
 
-import json
 from bisect import bisect_right
 from collections import Counter
 from dataclasses import dataclass, field
@@ -33,8 +29,6 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.timing.schedule import Schedule
 
-MARK = "backfill"
-"""The key of the entry that marks a backfilled run. Its value is the reason why the tick was missed."""
 PORTION = 1000
 """The most ticks that one transaction looks at."""
 MOST_TICKS = 100_000
@@ -130,12 +124,12 @@ class Recorded(NamedTuple):
 
 
 class Fill(NamedTuple):
-    """A new run for a missed tick. `errors` is JSON text, and has the mark."""
+    """A new run for a missed tick. `backfill` says who has asked for it, and why the tick was missed."""
 
     tick: str
     due_at: str
     ready_at: str
-    errors: str
+    backfill: str
 
 
 def instants(how: Backfill, tz: str) -> tuple[datetime, datetime]:
@@ -230,10 +224,8 @@ def fills(gaps: Iterable[Gap], how: Backfill, now: datetime) -> list[Fill]:
     first, step, found = max(now, how.due_from or now), _step(how), []
     for n, gap in enumerate(gaps):
         message = f"backfilled by {how.by} ({gap.reason}: {gap.detail})"
-        mark = {MARK: gap.reason, "attempt": 0, "type": "Backfill", "message": message, "interruption": True}
         due = rfc3339(first + n * step)
-        errors = json.dumps([{**mark, "at": rfc3339(now)}], ensure_ascii=False)
-        found.append(Fill(gap.scheduled_for, due, due if how.spacing else rfc3339(now), errors))
+        found.append(Fill(gap.scheduled_for, due, due if how.spacing else rfc3339(now), message))
     return found
 
 
@@ -245,11 +237,6 @@ def after(how: Backfill, due: Iterable[str]) -> Backfill:
 
 def _step(how: Backfill) -> timedelta:
     return max(timedelta(seconds=how.spacing), timedelta.resolution)
-
-
-def is_backfilled(errors: object) -> bool:
-    """Whether the decoded `errors` of a run have the mark."""
-    return isinstance(errors, list) and bool(errors) and isinstance(errors[0], dict) and MARK in errors[0]
 
 
 def rest_of_series(schedule: Schedule, first: str, reason: str, taken: Collection[str]) -> tuple[str, str] | None:

@@ -1,6 +1,6 @@
 """Decides which limits are in force, from what the workers of each app declare. Pure.
 
-The row of a handler in the store has the declarations of its app, under `declared` in its options. A declaration counts while one of
+The row of a handler in the store has the declarations of its app. A declaration counts while one of
 its workers is live. If no worker of the handler is live, the last declarations stay.
 """
 
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.gates import StoredLimit
-from rota.sched.model.names import DECLARED, LATELY
+from rota.sched.model.names import LATELY
 from rota.sched.model.policy import given
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ class Declaration(NamedTuple):
 
     limit: its name and rules, or None if the handler has no limit.
     since: when it was first declared.
-    members: the workers that declare it. None if it was announced without a member, as by a worker of version 0.2.0.
+    members: the workers that declare it. None if it was announced without a member.
     """
 
     limit: Rules | None
@@ -48,20 +48,19 @@ class Declaration(NamedTuple):
 
 
 def declarations(row: Announced) -> list[Declaration]:
-    """The declarations in the row of a handler. A worker of version 0.2.0 replaces them all by its own options."""
-    if DECLARED in row.options:
+    """The declarations in the row of a handler. A row from before they were stored has only its options."""
+    if row.declarations is not None:
         return [
-            Declaration(each["limit"], each["since"], each["members"], each.get("on_dead"))
-            for each in row.options[DECLARED]
+            Declaration(each["limit"], each["since"], each["members"], each.get("on_dead")) for each in row.declarations
         ]
     return [Declaration(row.options.get("limit"), rfc3339(row.seen_at), None, row.options.get("on_dead"))]
 
 
 def with_declarations(options: Mapping[str, Any], found: Sequence[Declaration]) -> dict[str, Any]:
-    """The options for the row of a handler. An `on_dead` counts while any version declares it, and the newest one wins."""
+    """The `options` and `declarations` for the row of a handler. An `on_dead` counts while any version declares it, and the newest one wins."""
     on_dead = {whose: to for each in sorted(found, key=_age) for whose, to in (each.on_dead or {}).items()}
     others = {name: value for name, value in options.items() if name != "on_dead"}
-    return {**others, **given({"on_dead": on_dead or None}), DECLARED: [each._asdict() for each in found]}
+    return {"options": others | given({"on_dead": on_dead or None}), "declarations": [each._asdict() for each in found]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +112,7 @@ def declare(handler: HandlerRow, row: Announced | None, members: list[int] | Non
             new = each._replace(members=sorted([*rest, *members]))
         elif rest:
             others.append(each._replace(members=rest))
-    return replace(handler, options=with_declarations(handler.options, [*others, new]))
+    return replace(handler, **with_declarations(handler.options, [*others, new]))
 
 
 def declared_limits(
@@ -204,17 +203,3 @@ def _merged(versions: Sequence[Rules]) -> Rules:
     for name in found.keys() & _STRICTER:
         found[name] = _STRICTER[name]([rules[name] for rules in versions if name in rules])
     return found
-
-
-def intact(
-    handlers: Iterable[HandlerRow], member: int, rows: Iterable[Announced], known: Mapping[str, StoredLimit]
-) -> bool:
-    """Whether the store still has the limits of a worker's handlers. A worker of version 0.2.0 overwrites them, without `except`."""
-    mine = {(row.app, row.name) for row in rows if any(member in (each.members or ()) for each in declarations(row))}
-    for handler in handlers:
-        limit = known.get(handler.options["limit"]["name"])
-        if not (limit and "except" in limit.code and handler.name in limit.handlers):
-            return False
-        if (handler.app, handler.name) not in mine:
-            return False
-    return True

@@ -21,11 +21,6 @@ if TYPE_CHECKING:
 
     from rota.sched.model.job import NewJob
 
-DECLARED = "declared schedules"
-"""The scope under which stores keep the memories, among the keys. No sender has it."""
-NO_JOB, FOR_EVER = "00000000-0000-0000-0000-000000000000", "9999-12-31T00:00:00.000000Z"
-"""The job and the end of such a key."""
-
 
 class Applied(NamedTuple):
     """A difference between the code and the store, and what is done about it.

@@ -33,7 +33,7 @@ class About(NamedTuple):
 
     metavar, help: for the option of the command line.
     example: for the field of the console.
-    form: whether the value is a text, a time, or pairs of names and values.
+    form: whether the value is a text, a time, pairs of names and values, or true or false.
     of: the rows that it selects: all jobs and runs, only runs, or only dead runs.
     keyword: the name that users write, if the field has another one.
     """
@@ -41,7 +41,7 @@ class About(NamedTuple):
     metavar: str
     help: str
     example: str = ""
-    form: Literal["text", "time", "pairs"] = "text"
+    form: Literal["text", "time", "pairs", "flag"] = "text"
     of: Literal["all", "runs", "dead"] = "all"
     keyword: str = ""
 
@@ -60,6 +60,7 @@ class Selection:
     args: the values of arguments by name. They are compared as text, so "7" finds the number 7, too.
     error: text within the reason or the errors of a run. Case does not matter.
     cause: what killed dead runs, as `rota.sched.model.dead.cause_of` returns it.
+    backfilled: whether a backfill has made the run.
     since, until: bounds for the time when a job was created, or when a run was claimed, died or ended.
     """
 
@@ -89,6 +90,10 @@ class Selection:
         metadata={
             "about": About("CAUSE", "Only dead runs with this cause, as `rota dead --causes` prints it.", of="dead")
         },
+    )
+    backfilled: bool | None = field(
+        default=None,
+        metadata={"about": About("", "Only the runs of backfills, or only others.", "yes", "flag", "runs")},
     )
     since: datetime | None = field(
         default=None,
@@ -140,6 +145,7 @@ class RunKeywords(JobKeywords, total=False):
 
     error: str | None
     cause: str | None
+    backfilled: bool | None
 
 
 _FIELDS = {each.metadata["about"].keyword or each.name: each for each in fields(Selection)}
@@ -154,7 +160,7 @@ def checked(keywords: Mapping[str, Any], known: Collection[str] = tuple(RUN_FILT
     """Returns the fields of a Selection for a user's keywords. Raises UsageError if one is unknown, empty or invalid."""
     if unknown := keywords.keys() - set(known):
         raise UsageError(f"unknown filter {min(unknown)!r}: use {', '.join(known)}")
-    checks = {"text": _text, "time": utc, "pairs": _pairs}
+    checks = {"text": _text, "time": utc, "pairs": _pairs, "flag": _flag}
     given = {name: value for name, value in keywords.items() if value is not None and name in _FIELDS}
     return {_FIELDS[name].name: checks[RUN_FILTERS[name].form](value, name) for name, value in given.items()}  # type: ignore[operator]
 
@@ -164,6 +170,12 @@ def _text(value: str, name: str) -> str:
     check_filled(value, name)
     if name == "handler" and not all(value.split(".")):
         raise UsageError(f"handler {value!r} has an empty part: give HANDLER or APP.HANDLER")
+    return value
+
+
+def _flag(value: object, name: str) -> bool:
+    if not isinstance(value, bool):
+        raise UsageError(f"{name} is {quoted(value)}: give True or False, or leave it out")
     return value
 
 

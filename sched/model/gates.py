@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import storable
-from rota.sched.model.names import DECLARED
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -74,11 +73,6 @@ def _plain(text: str) -> str:
 def place_limits(queue: str, tenant: str | None) -> list[str]:
     """The names of the limits that users can set for the queue and the tenant of a run."""
     return [f"queue:{queue}"] if tenant is None else [f"queue:{queue}", f"tenant:{tenant}"]
-
-
-def limit_names(options: Mapping[str, Any]) -> set[str]:
-    """The limits that a handler may have, from its stored options. `covers` of the Postgres store reads the same in SQL."""
-    return {each["limit"]["name"] for each in options.get(DECLARED, [options]) if each.get("limit")}
 
 
 @dataclass(frozen=True, slots=True)

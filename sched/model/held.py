@@ -15,19 +15,21 @@ if TYPE_CHECKING:
 NO_QUEUE = ""
 PAUSED_PREFIX = f'["{NO_QUEUE}",'
 """The limits of a paused run begin with this text."""
-_ENTRY = "Paused"
 
 
 class HeldRun(NamedTuple):
     """The columns of a held run that a pause changes.
 
     limits: JSON text.
+    by, at, reason: a pause that no job's row records.
     again: the run has to pass its limits again, so it waits for a claim.
     """
 
     tick: str
     limits: str
-    errors: list[Any] | None
+    by: str | None = None
+    at: str | None = None
+    reason: str | None = None
     again: bool = False
 
 
@@ -41,28 +43,14 @@ def is_paused(run: Mapping[str, Any]) -> bool:
     return bool(run["state"] == "held" and run["limits"] and run["limits"][0] == NO_QUEUE)
 
 
-def pause_of(run: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The fields `by`, `at` and `reason` of a pause that no job's row records. Empty if there is none."""
-    last = (run["errors"] or [None])[-1]
-    return last if isinstance(last, dict) and last.get("type") == _ENTRY and "by" in last else {}
-
-
-def paused(run: Mapping[str, Any]) -> HeldRun:
-    """A held run of a schedule that is paused."""
-    return HeldRun(run["scheduled_for"], with_queue(run["limits"], NO_QUEUE), run["errors"])
-
-
-def paused_by(run: Mapping[str, Any], by: str, at: str, reason: str | None) -> HeldRun:
-    """A paused run whose job has no row. The run records the pause itself, as an interruption."""
-    message = f"{by} paused it: {reason}" if reason else f"{by} paused it"
-    entry = {"attempt": run["attempt"] + 1, "type": _ENTRY, "message": message, "interruption": True}
-    return paused(run)._replace(errors=[*(run["errors"] or ()), {**entry, "by": by, "at": at, "reason": reason}])
+def paused(run: Mapping[str, Any], by: str | None = None, at: str | None = None, reason: str | None = None) -> HeldRun:
+    """A held run that is paused. Only a run whose job has no row records who has paused it, when and why."""
+    return HeldRun(run["scheduled_for"], with_queue(run["limits"], NO_QUEUE), by, at, reason)
 
 
 def resumed(run: Mapping[str, Any]) -> HeldRun:
-    """A paused run that only its limits hold again."""
-    errors = (run["errors"][:-1] or None) if pause_of(run) else run["errors"]
-    return HeldRun(run["scheduled_for"], with_queue(run["limits"], run["queue"]), errors)
+    """A run that passes its limits again, because a change of limits leaves paused runs out, and an update can change their keys."""
+    return HeldRun(run["scheduled_for"], with_queue(run["limits"], run["queue"]), again=True)
 
 
 def is_untouched(run: Mapping[str, Any]) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import KW_ONLY, InitVar, dataclass
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, Self, SupportsIndex, TypedDict
 
+from rota.sched.base import submitter
 from rota.sched.base.errors import Conflict
 from rota.sched.base.shell import argument
 from rota.sched.model.policy import NO_POLICY, Policy
@@ -23,10 +24,6 @@ KEY_RECHECK_SECONDS = 86_400
 
 Such a key expires again at that moment. So it counts only for `keep` and `replace`, and is looked at once a day.
 """
-REPLACED = "replaced jobs"
-"""The scope of the marks of replaced jobs, among the keys. A mark has the job's id as its key, and its replacement as its request."""
-FORMER = "former names"
-"""The scope under which stores keep the names of ended schedules, among the keys. No sender has it."""
 FORMER_SECONDS = 14 * 86_400
 """An ended schedule can be found by its name for this time."""
 
@@ -138,17 +135,15 @@ class Call(_OfApp):
 
         Inside a handler this is `ctx.submit`. While a sandbox is open, the job goes there. Otherwise it goes to `App.client`.
         """
-        from rota.sched.client import default  # noqa: PLC0415 - a module of handlers does not load the client
-
-        return default.submit(self, Once() if when is None else when, connection, options)
+        ref: JobRef = submitter.load().submit(self, Once() if when is None else when, connection, options)
+        return ref
 
     async def asubmit(
         self, when: When | None = None, *, connection: object | None = None, **options: Unpack[Options]
     ) -> JobRef:
         """Submits the job from async code, as `submit` does. It works in every event loop."""
-        from rota.sched.client import default  # noqa: PLC0415 - as in `submit`
-
-        return await default.asubmit(self, Once() if when is None else when, connection, options)
+        ref: JobRef = await submitter.load().asubmit(self, Once() if when is None else when, connection, options)
+        return ref
 
 
 Call._like = property(lambda call: call)  # type: ignore[attr-defined]  # noqa: SLF001

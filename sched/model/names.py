@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 
 LATELY = timedelta(minutes=30)
 """An app that has announced nothing for this long has no workers left. Workers announce every ten minutes."""
-DECLARED = "declared"
-"""The entry in the stored options of a handler that has the declarations of its limit (declarations.py)."""
 
 
 def split_handler(name: str) -> tuple[str | None, str]:
@@ -39,6 +37,7 @@ class Announced(NamedTuple):
     options: Mapping[str, Any]
     seen_at: datetime
     queues: Sequence[str]
+    declarations: Sequence[Mapping[str, Any]] | None = None
 
 
 def latest(announced: Sequence[Announced], names: Iterable[str] | None) -> dict[str, HandlerRow]:
@@ -55,8 +54,7 @@ def latest(announced: Sequence[Announced], names: Iterable[str] | None) -> dict[
         if rows:
             first, *others = rows
             rivals = sorted(each.app for each in others if each.seen_at > first.seen_at - LATELY)
-            options = {option: value for option, value in first.options.items() if option != DECLARED}
-            found[given] = HandlerRow(name, first.app, first.queue, first.schema, options, rivals, first.queues)
+            found[given] = HandlerRow(name, first.app, first.queue, first.schema, first.options, rivals, first.queues)
     return found
 
 
@@ -127,6 +125,7 @@ class HandlerRow:
     options: its retry policy and timeout.
     rivals: the other apps that also have a handler of this name. Only for a handler that was found by its short name.
     queues: the queues that the workers of its app serve.
+    declarations: what the versions of its app declare (`declarations.py`). The store fills this in.
     """
 
     name: str
@@ -136,6 +135,7 @@ class HandlerRow:
     options: Mapping[str, Any] = field(default_factory=dict)
     rivals: Sequence[str] = ()
     queues: Sequence[str] = ()
+    declarations: Sequence[Mapping[str, Any]] | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,6 +52,9 @@ class Run(NamedTuple):
     audits: how often the run's message seemed to be lost.
     unknown_since: when a worker first lacked the run's handler.
     limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
+    backfill: who has backfilled the tick, and why it was missed.
+    paused_by, paused_reason, paused_at: the pause of a held run whose job has no row.
+    goes_on: as in `End`.
     """
 
     job_id: str
@@ -90,6 +93,11 @@ class Run(NamedTuple):
     reason: str | None = None
     result: str | None = None
     limits: str | None = None
+    backfill: str | None = None
+    paused_by: str | None = None
+    paused_reason: str | None = None
+    paused_at: str | None = None
+    goes_on: bool = False
 
     @property
     def key(self) -> RunKey:
@@ -180,7 +188,7 @@ class Run(NamedTuple):
             any(error.get("type") == "LoopBlocked" for error in errors if isinstance(error, dict)),
             self.limits is not None,
             errors[-1].get("unknown_at") if errors and isinstance(errors[-1], dict) else None,
-            self.errors is not None,
+            self.errors is not None or self.backfill is not None,
         )
 
     def standing(self, now: str, lease_ends: str | None = None) -> Standing:
@@ -223,7 +231,7 @@ class Run(NamedTuple):
         if end.kind == "succeeded" or end.kind == "dead" or end.kind == "cancelled":  # noqa: PLR1714 - narrows the type
             reason = self.cancel_reason or end.reason if end.kind == "cancelled" else end.reason
             reason = reason or "failed" if end.kind == "dead" else reason
-            return run.ended(end.kind, reason, now)._replace(result=end.result)
+            return run.ended(end.kind, reason, now)._replace(result=end.result, goes_on=end.goes_on)
         if self.cancel_requested:
             return None
         again = shifted(now, end.seconds)
@@ -240,9 +248,9 @@ class Run(NamedTuple):
             return self
         errors = self.errors if self.spoiled else with_error(self.errors, end.error, now)
         if end.spoiled:
-            return self._replace(errors=errors, result=None).ended("dead", end.reason, now)
+            return self._replace(errors=errors, result=None, goes_on=False).ended("dead", end.reason, now)
         result = next((each for each in (self.result, end.result) if each not in {None, NO_RESULT}), None)
-        return self._replace(reason=self.reason or end.reason, result=result, errors=errors)
+        return self._replace(reason=self.reason or end.reason, result=result, errors=errors, goes_on=False)
 
     @property
     def spoiled(self) -> bool:
@@ -395,6 +403,7 @@ class Run(NamedTuple):
             catchup=self.catchup,
             missed=self.missed,
             errors=self.errors,
+            backfill=self.backfill,
             lineage=json.dumps([*json.loads(self.lineage or "[]"), entry]),
         )._replace(ready_at=ready, args=args or self.args)
 

@@ -1,7 +1,7 @@
 """Decides which runs share a message.
 
 A message costs more than a short run. So if a queue has a backlog, the scheduler publishes its runs in bundles. The size is only a
-guess: a worker publishes runs one by one if it cannot start them soon (`workers/messages.py`).
+guess: a worker publishes runs one by one if it cannot start them soon (`workers/inbox/messages.py`).
 """
 
 from __future__ import annotations

@@ -242,9 +242,6 @@ class WorkerLimits(Protocol):
     ) -> Transaction[list[Clash]]:
         """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
 
-    def is_declared(self, member: int, handlers: Sequence[HandlerRow]) -> Transaction[bool]:
-        """Whether the store still has the limits that this worker has declared. A worker of version 0.2.0 overwrites them."""
-
 
 @runtime_checkable
 class MemberFigures(Protocol):

@@ -40,14 +40,14 @@ _JOB = (
 )
 _PAST = (
     "job_id scheduled_for handler queue tenant submitter args attempt losses fence owner due_at claimed_at begun_at errors"
-    " lineage redrives reason"
+    " lineage redrives backfill reason"
 )
 COLUMNS: dict[RowKind, str] = {
     "job": _JOB,
     "schedule": _JOB,
     "run": "job_id scheduled_for state handler queue tenant submitter args attempt losses dispatch fence scheduler owner due_at"
     " claimed_at begun_at retry_at ready_at expires_at unknown_since policy progress checkpoint cancel_requested"
-    " cancel_reason errors lineage redrives catchup missed limits",
+    " cancel_reason errors lineage redrives catchup missed backfill paused_by paused_reason paused_at limits",
     "dead": f"{_PAST} died_at",
     "cause": "queue handler cause reason runs first_at last_at",
     "history": f"{_PAST} outcome ended_at result late_result",
@@ -115,6 +115,7 @@ class RunRow(TypedDict):
     errors: list[dict[str, Any]] | None
     lineage: list[dict[str, Any]] | None
     redrives: int
+    backfill: str | None
     dispatch: NotRequired[int]
     scheduler: NotRequired[int | None]
     retry_at: NotRequired[str | None]
@@ -128,6 +129,9 @@ class RunRow(TypedDict):
     cancel_reason: NotRequired[str | None]
     catchup: NotRequired[bool]
     missed: NotRequired[int | None]
+    paused_by: NotRequired[str | None]
+    paused_reason: NotRequired[str | None]
+    paused_at: NotRequired[str | None]
     limits: NotRequired[Any]
     reason: NotRequired[str | None]
     died_at: NotRequired[str]

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from rota import JobRef, NotFound, Submission, after
-from rota.workers.context import RunContext
+from rota.workers.running.context import RunContext
 from rota.workers.simulated import Trusted
 
 from tests.crossings.dice import step
@@ -16,7 +16,7 @@ from tests.crossings.steps_of_programs import delay, draft, note
 from tests.crossings.world import Promise
 
 if TYPE_CHECKING:
-    from rota.workers.attempt import Attempt
+    from rota.workers.attempts.attempt import Attempt
 
     from tests.crossings.dice import Dice
     from tests.crossings.model import Job, Run

@@ -17,7 +17,7 @@ from tests.crossings.world import Promise
 
 if TYPE_CHECKING:
     from rota.sched.model.attempts import End
-    from rota.workers.attempt import Attempt
+    from rota.workers.attempts.attempt import Attempt
 
     from tests.crossings.model import Job, Rule, Run, Scope
     from tests.crossings.world import World

@@ -15,7 +15,7 @@ from rota.sched.base import ids
 from rota.sched.store import open_store
 from rota.sched.store.postgres.jobs.lanes import START as LONG_AGO
 from rota.sched.store.sql.store import SqlStore
-from rota.workers.connection_pools import Pools
+from rota.workers.commits.connection_pools import Pools
 
 from tests.clock import Clock
 from tests.crossings.apps import START

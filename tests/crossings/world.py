@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 from rota import Client, RetryAfter
 from rota.sched.base.ids import RunKey
 from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
-from rota.workers.attempt import Attempt
-from rota.workers.context import RunContext
+from rota.workers.attempts.attempt import Attempt
+from rota.workers.running.context import RunContext
 from rota.workers.simulated import SimulatedWorker, Trusted
 
 from tests.crossings.apps import START

@@ -91,7 +91,7 @@ def test_dly_04_delays_need_no_plugin():
 def test_dly_06_a_run_longer_than_the_brokers_ack_timeout_is_executed_once(make_rabbitmq, store_url, tmp_path):
     """A second worker runs the jobs for which the first one has no free slot.
 
-    Without `self.messages.defer(delivered, longest)` (workers/message_upkeep.py), the broker closes the channel and redelivers the message.
+    Without `self.messages.defer(delivered, longest)` (workers/inbox/message_upkeep.py), the broker closes the channel and redelivers the message.
     """
     node = make_rabbitmq(configuration={"consumer_timeout": "20000"}, advanced={"channel_tick_interval": 1000})
     with closing(Field(store_url, node.url, tmp_path)) as field, Client.open(field.store) as client:

@@ -42,7 +42,7 @@ def unsettled(field):
 
 
 def test_eoe_03_the_idempotency_key_stays_the_same_over_attempts_and_redrives(field):
-    """The key is `str(self._attempt.run.key)` in workers/context.py. If it contained the attempt's number, there would be four keys."""
+    """The key is `str(self._attempt.run.key)` in workers/running/context.py. If it contained the attempt's number, there would be four keys."""
     field.start("scheduler")
     field.start("worker")
     field.until_working()
@@ -59,7 +59,7 @@ def test_eoe_03_the_idempotency_key_stays_the_same_over_attempts_and_redrives(fi
 
 
 def test_eoe_04_increments_add_up_despite_copied_messages_and_killed_workers(field):
-    """With a commit before `self._complete()` in `_close` (workers/transaction.py), copies would add to the balance."""
+    """With a commit before `self._complete()` in `_close` (workers/commits/transaction.py), copies would add to the balance."""
     jobs, copies = 1000, 100
     field.start("scheduler")
     with Client.open(field.store) as client:

@@ -283,7 +283,7 @@ def test_lse_13_a_worker_that_cannot_renew_its_lease_returns_its_messages(field)
 
 
 def test_lse_19_a_hanging_coroutine_ends_at_its_timeout(field):
-    """The worker's heartbeats go on. Without `asyncio.timeout` (workers/executor.py), the coroutine still loses its run in the
+    """The worker's heartbeats go on. Without `asyncio.timeout` (workers/running/executor.py), the coroutine still loses its run in the
     end, but it hangs on and is reported for ever.
     """
     field.start("scheduler")
@@ -315,7 +315,7 @@ def test_lse_19_a_hanging_thread_loses_its_run_at_its_timeout(field):
 def test_lse_19_a_coroutine_that_swallows_its_cancel_loses_its_run(field):
     """This applies to timeouts and cancels.
 
-    Without `*(a for a in self._tasks if not a.isolated)` (workers/executor.py), the coroutine keeps its run.
+    Without `*(a for a in self._tasks if not a.isolated)` (workers/running/executor.py), the coroutine keeps its run.
     """
     field.start("scheduler")
     field.start("worker")

@@ -23,7 +23,7 @@ def neighbours_have_run(field):
 
 def test_rty_04_a_handler_that_kills_its_isolated_process_does_not_harm_the_worker(field):
     """Each death of the process spends an attempt. Without the line with `attempt.isolated` in `Executor.submit`
-    (workers/executor.py), the handler kills the worker.
+    (workers/running/executor.py), the handler kills the worker.
     """
     field.start("scheduler")
     worker = field.start("worker")
@@ -39,7 +39,7 @@ def test_rty_04_a_handler_that_kills_its_isolated_process_does_not_harm_the_work
 
 
 def test_rty_04_a_run_that_has_killed_two_workers_is_isolated_from_then_on(field):
-    """In a thread, it kills its worker. Without `self.run.losses >= LOSSES_LIMIT - 1` (workers/attempt.py), it kills a third
+    """In a thread, it kills its worker. Without `self.run.losses >= LOSSES_LIMIT - 1` (workers/attempts/attempt.py), it kills a third
     one.
     """
     field.start("scheduler")
@@ -55,7 +55,7 @@ def test_rty_04_a_run_that_has_killed_two_workers_is_isolated_from_then_on(field
 
 def test_lse_19_hanging_c_code_in_an_isolated_handler_is_killed_at_its_timeout(field):
     """No other thread of its process can run, but the worker's heartbeats go on. Without `asyncio.timeout` in `Isolated._run_in`
-    (workers/isolated.py), it hangs for ever.
+    (workers/running/isolated.py), it hangs for ever.
     """
     field.start("scheduler")
     worker = field.start("worker")

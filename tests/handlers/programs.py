@@ -118,7 +118,7 @@ class Model:
         self.refuse_if("bad" in dict(self.writes))
         self.rows.update(n for _, n in self.writes)
         self.jobs.update(self.submits or ())
-        self.writes, self.submits, self.checkpoint, self.completed = [], None, portion or 0, not portion
+        self.writes, self.submits, self.checkpoint, self.completed = [], None, portion or self.checkpoint, not portion
         for kind, n in set(self.follows) if self.completed else ():
             self.jobs.update([n, -n, -n] if kind == "shared" else [n])
 

@@ -7,9 +7,9 @@ import psycopg
 import pytest
 import sqlalchemy as sa
 from psycopg.rows import dict_row
+from rota.sched.apps.app import App
 from rota.sched.base.errors import Conflict, NotFound, NotMigrated, Unreachable, UsageError
 from rota.sched.client.client import AsyncClient, Client
-from rota.sched.handlers.app import App
 from rota.sched.model.request import Submission
 from rota.sched.timing.schedule import after, cron, every
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine

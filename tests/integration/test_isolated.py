@@ -18,10 +18,11 @@ from rota.sched.base.ids import RunKey
 from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import policy
-from rota.workers import isolated, worker_processes
-from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.isolated import CannotStart, Isolated, ProcessDied
-from rota.workers.judge_attempt import judge
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.processes import worker_processes
+from rota.workers.running import isolated
+from rota.workers.running.isolated import CannotStart, Isolated, ProcessDied
 
 from tests.conftest import BOUND
 from tests.integration.conftest import DEMO, Fleet, alive

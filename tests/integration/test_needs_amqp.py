@@ -1,6 +1,5 @@
 """Jobs that wait for jobs, over AMQP."""
 
-import psycopg
 import pytest
 from rota import App, BrokerClient, Call, Client, NotFound, Submission, UsageError, after, every
 from rota.sched.gateway import client_requests
@@ -70,16 +69,6 @@ async def test_a_refused_member_stores_nothing_and_spares_other_commands(service
     for words, refusal in zip([*wrong, "needs the user_id"], refusals, strict=True):
         assert words in refusal["error"]["message"]
     assert stored(store_url) == ["after", "before", "foreign"]
-
-
-async def test_a_store_without_the_migration_refuses_only_commands_about_members(service, store_url, broker_url):  # noqa: F811
-    with psycopg.connect(store_url) as database:
-        database.execute("drop table rota.need")
-    cancel = ({"id": "x", "members": True}, {"kind": "job.cancel"})
-    commands = [(submit(needs=[submit()]), {}), cancel, (submit("plain"), {})]
-    *refusals, _ = await carry_out(service, store_url, broker_url, *commands)
-    assert all("rota migrate" in each["error"]["message"] for each in refusals)
-    assert stored(store_url) == ["plain"]
 
 
 async def test_the_client_submits_and_cancels_a_job_with_its_members(store, store_url, broker_url):  # noqa: F811

@@ -10,7 +10,7 @@ from tests.conftest import BOUND
 PARENT = """
 import signal, sys
 from rota.sched.member.settings import Settings
-from rota.workers.worker_processes import run_children
+from rota.workers.processes.worker_processes import run_children
 
 def child(*_):
     signal.pause()

@@ -1,4 +1,4 @@
-"""Rolling upgrades (docs/guides/upgrading.md), from the previous release and to a simulated next one."""
+"""Upgrades (docs/guides/upgrading.md): from the previous release with a stop, and to a simulated next one without."""
 
 from __future__ import annotations
 
@@ -9,16 +9,14 @@ from contextlib import contextmanager
 
 import psycopg
 import pytest
-from alembic import command
 from app import app
-from rota import Call, Client, NotMigrated, __version__, after
+from rota import Call, Client, Refused, after
 from rota.sched.store.postgres import versions as schema
-from rota.sched.store.postgres.migrate import _config
 
 from tests import forks, previous, trust
 from tests.conftest import BOUND, ROOT, create_roles, grant_rights
+from tests.integration import moved_facts
 from tests.integration.conftest import ROTA, fleet_on
-from tests.sql_servers import engine_of
 
 pytestmark = pytest.mark.empty_vhost
 
@@ -114,37 +112,58 @@ def stop(member):
     assert member.wait(BOUND) == 0
 
 
-def test_released_migrations_are_unchanged_and_later_ones_are_in_the_next_series(release):
+def test_released_migrations_are_unchanged_and_members_of_that_release_refuse_the_later_ones(release):
     old, new = migrations(release), migrations(ROOT)
     assert [name for name in old if new.get(name) != old[name]] == []
-    assert {schema.series(name) for name in new.keys() - old.keys()} <= {schema.series(max(old)) + 1}
+    assert {schema.series(name) for name in new.keys() - old.keys()} == {schema.series(max(old)) + 2}
 
 
-def test_each_job_has_one_effect_through_an_upgrade_and_a_rollback(old_fleet):
+def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(old_fleet):
     fleet, old_program = old_fleet, old_fleet.program
-    old_scheduler, old_worker = start(fleet)
+    members = _, old_worker = start(fleet)
     fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
     with traffic(fleet):
         until_busy(fleet, old_worker, runs=20)
+        refused = forks.run([ROTA, "migrate", "--store", trust.as_role("owner", fleet.store)])
+        assert refused.returncode
+        assert all(f":{member.pid} " in refused.stderr for member in members)
+        for member in members:
+            stop(member)
         fleet.program = (ROTA,)
-        migrate(fleet.program, fleet.store)
-        assert fleet.value(schema.VERSION) == schema.LATEST
-        assert "new client" in fleet.rota("submit", "echo", "--args", '{"value": "new client"}', "--wait", f"{BOUND}")
-        new_scheduler, new_worker = start(fleet)
-        until_busy(fleet, old_worker, new_worker)
-        stop(old_scheduler)
-        until_busy(fleet, old_worker, new_worker)
-        stop(old_worker)
+        assert migrate(fleet.program, fleet.store) == schema.LATEST
+        until_busy(fleet, start(fleet)[1])
 
         fleet.program = old_program
-        assert migrate(fleet.program, fleet.store) == schema.LATEST
-        _, old_worker = start(fleet)
-        stop(new_scheduler)
-        until_busy(fleet, old_worker, new_worker)
         assert "old client" in fleet.rota("submit", "echo", "--args", '{"value": "old client"}', "--wait", f"{BOUND}")
-        stop(new_worker)
-    versions = {fleet.rota("--version").strip(), __version__}
-    assert set(fleet.value("select array_agg(version) from rota.member")) == versions
+        for kind in ("scheduler", "worker"):
+            late = fleet.start(kind)
+            assert late.wait(BOUND) == 3
+            fleet.members.remove(late)
+
+
+@pytest.mark.parametrize("kind", ["postgres", "sqlite", "mariadb"])
+def test_each_fact_moves_to_its_own_place_and_old_programs_can_store_none_in_the_former_one(
+    release, kind, request, tmp_path
+):
+    fixture = {"postgres": "empty_store_url", "mariadb": "mariadb_url"}.get(kind)
+    url = request.getfixturevalue(fixture) if fixture else f"sqlite:///{tmp_path}/jobs.db"
+
+    def old(step):
+        done = forks.run([str(release / ".venv" / "bin" / "python"), moved_facts.__file__, step, url])
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    ids = old("fill")
+    with Client.open(url) as client:
+        with pytest.raises(Refused, match=r"these members are live: scheduler .* worker "):
+            client.store.migrate()
+        old("leave")
+        client.store.migrate()
+        before = moved_facts.everything(client)
+        assert old("refused") == []
+        assert moved_facts.everything(client) == before
+        assert client.get(old("submit")).state == "scheduled"
+        moved_facts.check(client, ids)
 
 
 def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_fleet):
@@ -153,7 +172,7 @@ def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(o
     with Client.open(fleet.store) as client:
         slow = client.submit(echo, after("1h"))
         last = client.submit(echo, needs=[echo, slow], retry={"attempts": 2})
-        fleet.until("a member", lambda: client.get(last.id).needs["states"] == {"succeeded": 1, "scheduled": 1})
+        fleet.until("a member", lambda: fleet.value("select count(outcome) from rota.need") == 1)
         for member in members:
             stop(member)
         fleet.program = (ROTA,)
@@ -162,26 +181,6 @@ def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(o
         assert client.get(last.id).history == []
         fleet.rota("update", slow.id, "--in", "0s")
         assert client.wait(last, BOUND) == "done"
-
-
-def test_members_work_on_the_oldest_schema_that_they_accept_and_through_its_migration(
-    services, empty_store_url, broker_url, tmp_path
-):
-    create_roles(empty_store_url, services.store)
-    with engine_of(trust.as_role("owner", empty_store_url)).begin() as connection:
-        config = _config()
-        config.attributes["connection"] = connection
-        command.upgrade(config, schema.REQUIRED)
-    grant_rights(empty_store_url)
-    with fleet_on(empty_store_url, broker_url, tmp_path) as fleet, Client.open(fleet.store) as client:
-        _, worker = start(fleet)
-        echo = Call("echo", {"value": "done"}, app.name)
-        with pytest.raises(NotMigrated, match="rota migrate"):
-            client.submit(echo, needs=[echo])
-        with traffic(fleet):
-            until_busy(fleet, worker)
-            migrate(fleet.program, fleet.store)
-            until_busy(fleet, worker)
 
 
 def test_members_keep_working_while_every_table_gets_a_column(fleet):

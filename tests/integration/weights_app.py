@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 from rota import App, Context
-from rota.workers import messages
+from rota.workers.inbox import messages
 
 app = App("bulk", weights={"urgent": 2})
 messages.AWAIT_SECONDS = 3600.0  # a broker that is slow under load must not cost a queue its turns

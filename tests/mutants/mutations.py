@@ -29,18 +29,18 @@ CHANGES = "sched/store/common/changes.py"
 EDIT = "sched/timing/edit.py"
 SHARED = "sched/store/postgres/fragments.py"
 PIPELINE = "workers/pipeline.py"
-MESSAGE_UPKEEP = "workers/message_upkeep.py"
-MESSAGES = "workers/messages.py"
+MESSAGE_UPKEEP = "workers/inbox/message_upkeep.py"
+MESSAGES = "workers/inbox/messages.py"
 EVENTS = "sched/gateway/events.py"
 LANES = "sched/store/postgres/jobs/lanes.py"
-TRANSACTION = "workers/transaction.py"
-CHILD = "workers/isolated_child.py"
-ISOLATED = "workers/isolated.py"
-GROUP = "workers/group_commit.py"
-HANDOVER = "workers/handover.py"
-WRITE_LANES = "workers/write_lanes.py"
-RECORDING = "workers/writes.py"
-CONTEXT = "workers/context.py"
+TRANSACTION = "workers/commits/transaction.py"
+CHILD = "workers/running/isolated_child.py"
+ISOLATED = "workers/running/isolated.py"
+GROUP = "workers/commits/group_commit.py"
+HANDOVER = "workers/attempts/handover.py"
+WRITE_LANES = "workers/commits/write_lanes.py"
+RECORDING = "workers/commits/writes.py"
+CONTEXT = "workers/running/context.py"
 SQL_CHECKPOINTS = "sched/store/sql/checkpoints.py"
 WAITERS = "sched/store/common/waiters.py"
 EDGES = "sched/store/postgres/jobs/needs.py"
@@ -956,7 +956,7 @@ MUTATIONS = (
     Mutation(
         "crossing-old-worker-kills-new-job",
         0,
-        (Edit("workers/judge_attempt.py", "return _left_to_others(attempt, error)", "pass"),),
+        (Edit("workers/attempts/judge_attempt.py", "return _left_to_others(attempt, error)", "pass"),),
         (f"{CROSSINGS}[118]",),
     ),
     Mutation(
@@ -1123,7 +1123,7 @@ MUTATIONS = (
     Mutation(
         "success-beside-an-open-block",
         12,
-        (Edit("workers/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.unsure:"),),
+        (Edit("workers/attempts/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.unsure:"),),
         (WRITES + "test_an_attempt_fails_if_it_leaves_its_pending_writes_in_an_open_block",),
     ),
     Mutation(
@@ -1193,7 +1193,7 @@ MUTATIONS = (
     Mutation(
         "success-after-lost-portion",
         13,
-        (Edit("workers/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.block:"),),
+        (Edit("workers/attempts/judge_attempt.py", "(attempt.unsure or attempt.block):", "attempt.block:"),),
         (LOST_PORTION,),
     ),
     # Committed checkpoints, and the values of writes.
@@ -1279,7 +1279,7 @@ MUTATIONS = (
     Mutation(
         "idle-queue-saves-turns",
         0,
-        (Edit("workers/turns.py", "max(due, now)", "due"),),
+        (Edit("workers/inbox/weights.py", "max(due, now)", "due"),),
         ("tests/unit/test_weights.py::test_backlogs_share_the_turns_whatever_came_before",),
     ),
     Mutation(

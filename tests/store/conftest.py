@@ -19,7 +19,7 @@ from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import claim
 from rota.sched.store.postgres.jobs.lanes import START
 
-pytest.register_assert_rewrite("rota.sched.store.conformance")
+pytest.register_assert_rewrite("rota.sched.store.conformance", "tests.store.needs")
 
 from rota.sched.store import open_store  # noqa: E402 - after the line above
 from rota.sched.store.conformance import House  # noqa: E402

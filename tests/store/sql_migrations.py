@@ -7,25 +7,20 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
+from rota import NotMigrated
 from rota.sched.base.errors import Refused
 from rota.sched.model.access import Right
-from rota.sched.model.attempts import End
-from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.job import JobRef
-from rota.sched.model.limits import Limit
-from rota.sched.model.names import HandlerRow
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.conformance.testbed import House
 from rota.sched.store.sql import migrate
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
-from rota.sched.timing.schedule import Once, every
 
 __all__ = [
-    "test_a_filled_store_of_the_previous_release_stays_whole",
     "test_a_new_store_equals_one_that_has_had_all_migrations",
     "test_a_store_of_the_first_version_gets_its_missing_table",
-    "test_doctor_names_missing_migrations",
+    "test_doctor_and_members_ask_for_a_missing_migration",
     "test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked",
     "test_many_hosts_can_migrate_at_once",
     "test_only_a_store_without_rights_gets_the_default_one",
@@ -91,53 +86,18 @@ def test_a_new_store_equals_one_that_has_had_all_migrations(new_url):
         assert [row[1:] for row in rows(new)["rota_store"]] == [row[1:] for row in rows(migrated)["rota_store"]]
 
 
-def test_a_filled_store_of_the_previous_release_stays_whole(new_url):
-    """The store is filled before its migration, which shows that members do not need one."""
-    url = new_url()
-    with opened(url, Released) as house:
-        store, scheduler, worker = house.store, house.join(), house.join("worker")
-        limit = Limit("one", running=1)
-        options = {"limit": {"name": limit.name, **limit.rules()}}
-        house.run(store.announce([HandlerRow("slow", "app", "mail", {}, options)], ["mail"]))
-        ended, dead, running = (house.started()[-1] for _ in range(3))
-        ends = [End(ended.key, ended.fence, "succeeded"), End(dead.key, dead.fence, "dead", "Grüße")]
-        assert not house.run(store.settle(ends))
-        later = house.job(when=Once(after=3600), key="invoice 7", args='{"city":"Köln"}')
-        schedule = house.job(when=every("1d"), name="daily")
-        house.submit(later, schedule, house.job(handler="slow"), house.job(handler="slow"))
-        (admitted,) = house.begin(worker, *house.claim(scheduler))
-        assert house.run(store.checkup())[0].state == "warning"
-        before = rows(store, t.access, t.migration, t.need)
-        assert {row.state for row in before["rota_run"]} == {"succeeded", "dead", "running", "held"}
-        assert all(before[f"rota_{name}"] for name in ("job", "key", "limit", "handler", "event", "member"))
-
-        with closing(SqlStore(url)) as other:
-            assert other.migrate() == "2"  # members of the previous release refuse any other version
-
-        assert rows(store, t.access, t.migration, t.need) == before
-        assert rows(store)["rota_migration"] == [(migrate.LATEST,)]
-        assert house.future(later.id)["args"] == {"city": "Köln"}
-        assert house.future("daily")["id"] == schedule.id
-        assert house.outcomes(ended.key.job_id) == ["succeeded"]
-        assert house.submit(house.job(key="invoice 7")) == [JobRef(later.id, duplicate=True)]
-        assert house.claim(scheduler) == []  # the limit is full
-        assert not house.run(store.settle([End(run.key, run.fence, "succeeded") for run in (running, admitted)]))
-        assert house.run(store.redrive(DeadFilter(keys=[dead.key]), Redrive("ann@here"))).runs == [dead.key]
-        assert len(house.claim(scheduler)) == 2  # the held run and the dead one
-        (ref,) = house.submit(house.job(args='{"city":"Łódź 🚀"}', tenant="acme"))
-        assert house.future(ref.id)["args"] == {"city": "Łódź 🚀"}
-        assert house.find("job", tenant="ACME") == []
-
-
-def test_doctor_names_missing_migrations(new_url):
+def test_doctor_and_members_ask_for_a_missing_migration(new_url):
     with opened(new_url(), Released) as house:
         check = house.run(house.store.checkup())[0]
-        assert (check.state, check.remedy) == ("warning", "run `rota migrate`")
-        assert ": 0001, 0002, 0003, 0004" in check.text
+        assert (check.state, check.remedy) == ("failed", "run `rota migrate`")
+        with pytest.raises(NotMigrated, match="rota migrate"):
+            house.run(house.store.identity())
         SqlStore.migrate(house.store)
         assert house.run(house.store.checkup())[0].state == "ok"
         execute(house.store, "update rota_migration set version_num = '0002'")
         assert ": 0003" in house.run(house.store.checkup())[0].text
+        SqlStore.migrate(house.store)  # as after a failure halfway
+        assert house.run(house.store.checkup())[0].state == "ok"
 
 
 def test_every_sender_may_submit_to_a_new_store_until_the_right_is_revoked(new_url):
@@ -182,6 +142,6 @@ def test_many_hosts_can_migrate_at_once(new_url, released):
         Released(url).migrate()
     stores = [SqlStore(url) for _ in range(4)]
     with ThreadPoolExecutor(len(stores)) as threads:
-        assert set(threads.map(SqlStore.migrate, stores)) == {"2"}
+        assert set(threads.map(SqlStore.migrate, stores)) == {"3"}
     found = rows(stores[0])
     assert [len(found[f"rota_{name}"]) for name in ("store", "number", "access", "migration")] == [1, 1, 1, 1]

@@ -5,6 +5,7 @@ from contextlib import closing
 import pytest
 from rota.sched.store.conformance import *  # noqa: F403
 
+from tests.store.needs import *  # noqa: F403
 from tests.store.reset import Reset
 
 

@@ -13,9 +13,9 @@ from dataclasses import replace
 
 import pytest
 import sqlalchemy as sa
+from rota.sched.apps.app import App
 from rota.sched.base.errors import Unreachable
 from rota.sched.client.client import AsyncClient, Client
-from rota.sched.handlers.app import App
 from rota.sched.model.request import new_job
 from rota.sched.store import open_store
 from rota.sched.store.postgres.connections import link as postgres_link

@@ -12,10 +12,10 @@ from rota import App, Submission
 from rota.sched.base.errors import Conflict, Refused, Superseded, Unreachable
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.model.request import JSON_LIMIT
-from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.connection_pools import Pools
-from rota.workers.context import RunContext
-from rota.workers.judge_attempt import judge
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.connection_pools import Pools
+from rota.workers.running.context import RunContext
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 app = App("mail")

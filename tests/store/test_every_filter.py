@@ -11,7 +11,12 @@ from rota.sched.timing.schedule import after
 
 from tests.store.stores import on_every_store
 
-MISSES = {"since": datetime(2200, 1, 1, tzinfo=UTC), "until": datetime(2000, 1, 1, tzinfo=UTC), "arg": {"n": 2}}
+MISSES = {
+    "since": datetime(2200, 1, 1, tzinfo=UTC),
+    "until": datetime(2000, 1, 1, tzinfo=UTC),
+    "arg": {"n": 2},
+    "backfilled": True,
+}
 """Values that match nothing. Any other filter gets a text."""
 
 

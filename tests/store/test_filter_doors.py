@@ -31,6 +31,8 @@ from rota.sched.model.access import Right
 from rota.sched.model.attempts import End
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.names import HandlerRow
+from rota.sched.store.sql import tables
+from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Once
 
 from tests.schedule import repeat
@@ -59,11 +61,21 @@ SCREENS = {
 PANES = {"job": "2", "live": "3", "dead": "4"}
 
 
-def end(house, kind, text, reason=None, **fields):
+@transaction()
+def as_backfilled(store, job, why):
+    if store.dialect == "postgresql":
+        yield Query("update rota.run set backfill = %s where job_id = %s", [why, job])
+    else:
+        yield Query(tables.run.update().where(tables.run.c.job_id == job).values(backfill=why))
+
+
+def end(house, kind, text, reason=None, backfill=None, **fields):
     """Submits a job, and ends its first attempt with an error. Returns its id."""
     job = house.job(**fields)
     house.submit(job)
     (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    if backfill:
+        house.run(as_backfilled(house.store, job.id, backfill))
     error = json.dumps({"attempt": 1, "type": "OSError", "message": text}, ensure_ascii=False)
     house.run(house.store.settle([End(run.key, run.fence, kind, reason or text, error=error, seconds=3600)]))
     return job.id
@@ -87,13 +99,20 @@ class Sides:
         house.run(house.store.access(allow=[Right(fields["submitter"], "submit")]))
         schedule = house.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"{side}_name", **fields)
         house.submit(schedule)
+        fields["backfill"] = "backfilled by ann" if side == "left" else None
         ends = {"live": "retry", "ended": "cancelled", "dead": "dead"}
         return {"job": schedule.id} | {kind: end(house, how, f"{side} 7", **fields) for kind, how in ends.items()}
 
     def example(self, name, kind):
         """A value for a filter, and the side that it selects."""
         values = self._fields("left") | {"job": self.ids["left"][kind], "arg": {"side": "left"}}
-        values |= {"error": "LEFT 7", "cause": "left #", "since": self.between, "until": self.between}
+        values |= {
+            "error": "LEFT 7",
+            "cause": "left #",
+            "since": self.between,
+            "until": self.between,
+            "backfilled": True,
+        }
         assert name in values, f"let the sides differ in {name}"
         return {name: values[name]}, "right" if name == "since" else "left"
 
@@ -135,7 +154,7 @@ def pages(url, *addresses):
 
 
 def fields_for(which):
-    return urlencode([tuple(word.removeprefix("--").split("=", 1)) for word in options_for(which)])
+    return urlencode([(*word.removeprefix("--").split("=", 1), "yes")[:2] for word in options_for(which)])
 
 
 def buttons(page, action):

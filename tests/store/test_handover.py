@@ -11,7 +11,7 @@ from rota.sched.base.errors import Refused, Superseded
 from rota.sched.model.attempts import End
 from rota.sched.model.names import HandlerRow
 from rota.testing import Sandbox
-from rota.workers.judge_attempt import judge
+from rota.workers.attempts.judge_attempt import judge
 
 from tests.store.stores import MARIADB, POSTGRES, on, on_every_store
 from tests.store.test_writes import INSERT, Worker, send

@@ -12,6 +12,7 @@ from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.values import NewMember
 
 from tests.sql_servers import database_on
+from tests.store.needs import *  # noqa: F403
 from tests.store.sql import (  # noqa: F401
     execute,
     test_a_job_costs_the_same_in_a_large_store,

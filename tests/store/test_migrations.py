@@ -11,8 +11,7 @@ import pytest
 import sqlalchemy as sa
 from alembic import command
 from alembic.script import ScriptDirectory
-from rota import Client, NotMigrated, Unreachable
-from rota.sched.model.names import HandlerRow
+from rota import NotMigrated, Unreachable
 from rota.sched.store import open_store
 from rota.sched.store.postgres import migrate, migrations, versions
 from rota.sched.store.postgres.migrate import _config
@@ -61,31 +60,6 @@ def test_an_upgraded_schema_equals_a_new_one(empty_store_url, store_url, version
     with closing(open_store(empty_store_url)) as store:
         store.migrate()
     assert schema_of(empty_store_url) == schema_of(store_url)
-
-
-def test_the_latest_migration_can_be_reverted_and_repeated(store_url):
-    before = schema_of(store_url)
-    engine = sa.create_engine(store_url.replace("postgresql://", "postgresql+psycopg://"), poolclass=sa.NullPool)
-    for step, where in ((command.downgrade, "-1"), (command.upgrade, "head")):
-        with engine.begin() as connection:
-            config = _config()
-            config.attributes["connection"] = connection
-            step(config, where)
-    assert schema_of(store_url) == before
-
-
-def test_a_worker_with_an_on_dead_asks_for_the_migration_that_calls_it(empty_store_url):
-    engine = sa.create_engine(empty_store_url.replace("postgresql://", "postgresql+psycopg://"), poolclass=sa.NullPool)
-    with engine.begin() as connection:
-        config = _config()
-        config.attributes["connection"] = connection
-        command.upgrade(config, "0101")
-    row = HandlerRow("send", "shop", "mail", {}, {"on_dead": {"app": {}}})
-    with Client.open(empty_store_url) as client:
-        with pytest.raises(NotMigrated, match="too old for `on_dead`: run `rota migrate`"):
-            client.run(client.store.announce([row], ["mail"]))
-        client.store.migrate()
-        assert client.run(client.store.announce([row], ["mail"])) == []
 
 
 def test_the_code_names_its_latest_migration():

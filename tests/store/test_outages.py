@@ -8,9 +8,9 @@ from contextlib import closing, contextmanager
 
 import psycopg
 import pytest
+from rota.sched.apps.app import App
 from rota.sched.base.errors import Unreachable
 from rota.sched.client.client import AsyncClient, Client
-from rota.sched.handlers.app import App
 from rota.sched.store import open_store
 
 from tests.conftest import BOUND

@@ -19,10 +19,10 @@ from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
 from rota.sched.store.postgres.connections.find_commit import ending
-from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.connection_pools import Pools
-from rota.workers.context import RunContext
-from rota.workers.judge_attempt import judge
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.connection_pools import Pools
+from rota.workers.running.context import RunContext
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
@@ -836,7 +836,7 @@ def test_idle_connections_are_given_back(handler, monkeypatch):
     handler.run(lambda _: None)
     handler.runner.run(handler.pools.close_idle())
     assert handler.pools.engine.pool.checkedin() == 1
-    monkeypatch.setattr("rota.workers.connection_pools.IDLE_SECONDS", 0)
+    monkeypatch.setattr("rota.workers.commits.connection_pools.IDLE_SECONDS", 0)
     handler.runner.run(handler.pools.close_idle())
     assert handler.pools.engine.pool.checkedin() == 0
 

@@ -7,6 +7,8 @@ from rota.sched.store.conformance import *  # noqa: F403
 from rota.sched.store.conformance.sql import *  # noqa: F403
 from rota.sched.store.conformance.sql import SqlTestbed
 
+from tests.store.needs import *  # noqa: F403
+
 pytestmark = pytest.mark.repeat  # no URL selects this combination
 
 

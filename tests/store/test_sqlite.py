@@ -15,6 +15,7 @@ from rota.sched.store.sql import migrate
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.views import Filter
 
+from tests.store.needs import *  # noqa: F403
 from tests.store.sql import (  # noqa: F401
     execute,
     test_a_job_costs_the_same_in_a_large_store,

@@ -19,8 +19,8 @@ from rota.sched.handlers.handler import Handler
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.testing import Sandbox
-from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.judge_attempt import judge
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import judge
 from typing_extensions import TypedDict
 
 from tests.store.conftest import PostgresTestbed

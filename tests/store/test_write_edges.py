@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from rota.sched.base.errors import Unreachable
-from rota.workers import group_commit
-from rota.workers.judge_attempt import judge
-from rota.workers.transaction_guard import Guard
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits import group_commit
+from rota.workers.commits.transaction_guard import Guard
 
 from tests.store.stores import POSTGRES, on
 from tests.store.test_writes import ADD, INSERT, Worker, block, both_kinds

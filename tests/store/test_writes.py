@@ -15,11 +15,12 @@ from rota.sched.base.errors import Conflict, Refused, Superseded, Unreachable, U
 from rota.sched.model.attempts import End
 from rota.sched.store.user_writes import Patience
 from rota.testing import Sandbox
-from rota.workers import group_commit, handover, write_lanes
-from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.connection_pools import Pools
-from rota.workers.context import RunContext
-from rota.workers.judge_attempt import judge
+from rota.workers.attempts import handover
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits import group_commit, write_lanes
+from rota.workers.commits.connection_pools import Pools
+from rota.workers.running.context import RunContext
 from rota.workers.simulated import Trusted
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 

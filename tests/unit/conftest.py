@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.broker.work import Work
 from rota.sched.model.attempts import Begun
-from rota.workers.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
 
 if TYPE_CHECKING:
     from rota.sched.broker.messages import Publish

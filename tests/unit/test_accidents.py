@@ -33,12 +33,12 @@ from rota import (
 )
 from rota.cli import actions
 from rota.cli.main import app as commands
+from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.ids import new_job_id
 from rota.sched.client.client import Requests
 from rota.sched.client.redrive import Which
 from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
-from rota.sched.handlers.app import ScheduleOptions
 from rota.sched.handlers.handler import HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right

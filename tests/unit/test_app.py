@@ -6,12 +6,12 @@ import uuid
 from datetime import timedelta
 
 import pytest
+from rota.sched.apps.app import App, Retry
+from rota.sched.apps.load_app import load_app
 from rota.sched.base.errors import RotaError, UsageError
-from rota.sched.handlers.app import App, Retry
 from rota.sched.handlers.context import Context
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.handlers.handler import Handler
-from rota.sched.handlers.load_app import load_app
 from rota.sched.model.job import Call
 from rota.sched.timing.schedule import after, cron
 

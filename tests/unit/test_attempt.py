@@ -6,16 +6,16 @@ import json
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from rota.sched.apps.app import App
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, new_job_id
 from rota.sched.base.storable import clean, clean_json
-from rota.sched.handlers.app import App
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.sched.model.attempts import Begun
 from rota.sched.model.policy import Retry, policy
 from rota.sched.model.request import JSON_LIMIT
-from rota.workers.attempt import Attempt, DeliveredRun
-from rota.workers.judge_attempt import describe, judge
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import describe, judge
 
 TICK = "2026-01-01T00:00:00.000000Z"
 app = App("tests")

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import pytest
 from rich.text import Text
+from rota.cli.commands.preview_batch import answer
 from rota.cli.commands.redrive import _Report
 from rota.cli.logs import JsonFormatter, LineFormatter
 from rota.cli.main import app
 from rota.cli.render import output
-from rota.cli.render.preview_batch import answer
 from rota.cli.render.status import Rates
 from rota.cli.top.terminal import screen
 from rota.sched.base.durations import count_text

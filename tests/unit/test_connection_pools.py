@@ -6,7 +6,7 @@ import weakref
 from contextvars import ContextVar
 
 from rota.sched.store.sql.store import SqlStore
-from rota.workers.connection_pools import Pools
+from rota.workers.commits.connection_pools import Pools
 
 held = ContextVar("held")
 

@@ -5,10 +5,10 @@ from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
-from rota.sched.handlers.app import App
+from rota.sched.apps.app import App
 from rota.sched.member.heartbeat import Trust, now
-from rota.workers import context as module
-from rota.workers.context import RunContext
+from rota.workers.running import context as module
+from rota.workers.running.context import RunContext
 
 from tests.unit.conftest import a_delivered_attempt
 

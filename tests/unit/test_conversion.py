@@ -22,8 +22,8 @@ from jsonschema import Draft202012Validator
 from pydantic import BaseModel, Field, PlainSerializer, SecretStr, TypeAdapter, computed_field, field_validator
 from pydantic_core import to_jsonable_python
 from rota import Client
+from rota.sched.apps.app import App
 from rota.sched.base.errors import UsageError
-from rota.sched.handlers.app import App
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.signature import check_args

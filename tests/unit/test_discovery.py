@@ -5,8 +5,8 @@ import sys
 
 import pytest
 from rota import UsageError
+from rota.sched.apps.load_app import load_app
 from rota.sched.base.ids import NAME, name_of_path
-from rota.sched.handlers.load_app import load_app
 
 HANDLER = "from big.app import app\n@app.handler\ndef clean(): ...\n"
 BOMB = "raise SystemExit('must not be imported')"

@@ -6,8 +6,8 @@ import traceback
 from types import SimpleNamespace
 
 import pytest
-from rota.workers import executor as module
-from rota.workers.executor import Executor
+from rota.workers.running import executor as module
+from rota.workers.running.executor import Executor
 from rota.workers.service import Worker
 
 from tests.conftest import BOUND

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from rota.workers.messages import FairQueue
+from rota.workers.inbox.messages import FairQueue
 
 
 def filled(text):

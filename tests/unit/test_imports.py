@@ -23,7 +23,7 @@ HEAVY = {
     ("module", "needed"),
     [
         ("rota", set()),
-        ("rota.sched.handlers.app", set()),
+        ("rota.sched.apps.app", set()),
         ("rota.sched.client.client", set()),
         ("rota.sched.gateway.client", {"aio_pika", "pika"}),
         ("rota.cli.main", {"typer"}),

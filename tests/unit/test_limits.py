@@ -13,7 +13,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.handlers.exceptions import Snooze, UnknownArgument
 from rota.sched.model.admission import HeldGroup, Slot, plan
 from rota.sched.model.limits import SetLimit, StoredLimit, per_second, rate_text, rules_text
-from rota.workers.judge_attempt import FORGIVEN, has_failed, judge
+from rota.workers.attempts.judge_attempt import FORGIVEN, has_failed, judge
 
 from tests.unit.conftest import a_delivered_attempt
 

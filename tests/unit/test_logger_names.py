@@ -10,9 +10,11 @@ import pytest
     [
         ("sched.scheduler.queue_depths", "sched.scheduler.depths"),
         ("workers.breaker_reports", "workers.pipeline"),
-        ("workers.failure_log", "workers.pipeline"),
-        ("workers.message_upkeep", "workers.pipeline"),
-        ("workers.worker_processes", "workers.family"),
+        ("workers.running.failure_log", "workers.pipeline"),
+        ("workers.inbox.message_upkeep", "workers.pipeline"),
+        ("workers.processes.worker_processes", "workers.family"),
+        ("workers.running.executor", "workers.executor"),
+        ("workers.commits.transaction", "workers.transaction"),
     ],
 )
 def test_a_module_logs_under_the_name_that_users_know(module, logger):

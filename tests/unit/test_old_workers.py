@@ -82,3 +82,20 @@ def test_a_run_that_lacks_an_argument_is_dead_at_once():
     with Sandbox(app) as sandbox:
         sandbox.client.submit(Call("send", {}, "shop"))
         assert [run.outcome for run in sandbox.run_due()] == ["dead"]
+
+
+@pytest.mark.parametrize(
+    "policy", ['{"timeout": 2, "cost_centre": "sales"}', '{"retry": {"attempts": 1, "spread": 2}}']
+)
+def test_a_run_with_an_unknown_field_in_its_policy_is_left_to_a_newer_worker(policy):
+    app, calls = App("bank"), []
+    charge = app.handler(name="charge")(lambda: calls.append(1))
+    with Sandbox(app) as sandbox:
+        job = charge.call().submit()
+        with sandbox.transaction() as connection:
+            connection.exec_driver_sql("update rota_job set policy = ?", (policy,))
+        sandbox.advance("10m")
+        assert (calls, sandbox.client.get(job.id).runs[0]["attempt"]) == ([], 0)
+        assert "a newer Rota" in str(sandbox.client.explain(job.id))
+        sandbox.advance("1h")
+        assert (calls, sandbox.client.get(job.id).state) == ([], "dead")

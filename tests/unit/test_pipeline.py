@@ -12,8 +12,8 @@ from rota.sched.handlers.handler import Handler
 from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Begins, Standing
-from rota.workers import message_upkeep
 from rota.workers import pipeline as module
+from rota.workers.inbox import message_upkeep
 from rota.workers.pipeline import DOUBT_SECONDS, Pipeline
 
 from tests.conftest import BOUND

@@ -2,7 +2,7 @@
 
 import pytest
 from rota import App
-from rota.workers import writes
+from rota.workers.commits import writes
 
 from tests.unit.test_pipeline import Bench
 

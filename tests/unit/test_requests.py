@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from rota.sched.apps.app import App
 from rota.sched.base.errors import Conflict, Unreachable, UsageError
 from rota.sched.broker.messages import Delivery
 from rota.sched.client import plans, redrive
 from rota.sched.gateway import commands
-from rota.sched.handlers.app import App
 from rota.sched.model.job import Call, JobRef, repetition
 from rota.sched.model.request import Submission, args_text, new_job, new_jobs
 from rota.sched.store.transaction import Transaction

@@ -9,8 +9,8 @@ from contextlib import suppress
 import pytest
 from asgiref.sync import sync_to_async
 from rota.sched.handlers.context import CURRENT
-from rota.workers import run_threads
-from rota.workers.run_threads import PER_RUN, Lane, Threads
+from rota.workers.runtime import run_threads
+from rota.workers.runtime.run_threads import PER_RUN, Lane, Threads
 
 from tests.waiting import BOUND, until, until_async
 

@@ -14,7 +14,7 @@ import pytest
 import sentry_sdk
 import sqlalchemy as sa
 from rota import App, Context, Retry, UsageError, after, current_run, every
-from rota.sched.handlers.several_apps import together
+from rota.sched.apps.several_apps import together
 from rota.testing import Sandbox
 from sentry_sdk.integrations.logging import LoggingIntegration
 from sqlalchemy.orm import Session

@@ -13,11 +13,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from jsonschema import Draft202012Validator
+from rota.sched.apps.app import App
 from rota.sched.base import storable
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault
 from rota.sched.handlers import context  # noqa: TC002 - annotations of handlers are read at run time
-from rota.sched.handlers.app import App
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.handlers.handler import Handler
 from rota.sched.handlers.signature import check_args, parameters, wants_context

@@ -4,7 +4,7 @@ import gzip
 import io
 
 import pytest
-from rota.cli import text_files
+from rota.cli.files import text_files
 from rota.sched.base.errors import UsageError
 
 LINES = ["name,city", "Zoë,Łódź \u2028 😀", "", "last"]

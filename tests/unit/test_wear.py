@@ -6,8 +6,9 @@ import pytest
 from prometheus_client.core import CounterMetricFamily
 from rota.sched.base.errors import UsageError
 from rota.sched.member.settings import Settings
-from rota.workers import wear, worker_processes
-from rota.workers.process_metrics import ProcessMetrics
+from rota.workers.processes import recycling as wear
+from rota.workers.processes import worker_processes
+from rota.workers.processes.process_metrics import ProcessMetrics
 
 
 @pytest.mark.parametrize(

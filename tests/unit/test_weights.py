@@ -11,11 +11,11 @@ from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.broker.messages import Depth
 from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begins
-from rota.workers import messages
-from rota.workers.messages import AWAIT_SECONDS, WeightedQueue
+from rota.workers.inbox import messages
+from rota.workers.inbox.messages import AWAIT_SECONDS, WeightedQueue
+from rota.workers.inbox.weights import Turns
 from rota.workers.prefetch import Prefetch
 from rota.workers.service import queue_weights
-from rota.workers.turns import Turns
 
 from tests.unit.conftest import a_delivered_attempt
 from tests.unit.test_pipeline import Bench

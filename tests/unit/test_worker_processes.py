@@ -3,9 +3,9 @@
 from types import SimpleNamespace
 
 import pytest
-from rota.workers import worker_processes
-from rota.workers.parent_link import State
-from rota.workers.worker_processes import MOST_RETIRED
+from rota.workers.processes import worker_processes
+from rota.workers.processes.parent_link import State
+from rota.workers.processes.worker_processes import MOST_RETIRED
 
 
 class Process:

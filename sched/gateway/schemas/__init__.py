@@ -22,6 +22,7 @@ BODY_LIMIT = 256 * 1024
 _FORMS = {
     "text": {"type": "string", "minLength": 1},
     "time": {"$ref": "instant"},
+    "flag": {"type": "boolean"},
     "pairs": {"type": "object", "description": "values by name, which are compared as text"},
 }
 """The schemas of the filters that job.redrive.json does not describe more narrowly."""

@@ -23,7 +23,6 @@ from rota.sched.model.declared_schedules import (
     stored_schedule,
 )
 from rota.sched.model.edits import Cancel, Pause, Update
-from rota.sched.model.held import pause_of
 from rota.sched.model.policy import NUMBERS, OWN
 from rota.sched.store.common.changes import Changing, StoredJob, note_declared
 from rota.sched.store.protocol import Store
@@ -225,7 +224,7 @@ class _Apply:
 def _pause_of_runs(store: Applying, job_id: str | None) -> Steps[list[Any] | None]:
     """Who has paused the held runs of an ended schedule, and why."""
     runs = (yield from store.rows("run", Filter(job=job_id, state="held", limit=None))) if job_id else []
-    return next(([pause["by"], pause["reason"]] for pause in map(pause_of, runs) if pause), None)
+    return next(([run["paused_by"], run["paused_reason"]] for run in runs if run.get("paused_by")), None)
 
 
 def _runs_of(store: Applying, job_id: str) -> Steps[int]:

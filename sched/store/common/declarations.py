@@ -5,14 +5,13 @@ from __future__ import annotations
 from abc import abstractmethod
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from rota.sched.model.declarations import Fleet, declarations, declare, declared_limits, intact, with_declarations
-from rota.sched.model.gates import limit_names
+from rota.sched.model.declarations import Fleet, declarations, declare, declared_limits, with_declarations
 from rota.sched.store.common.regate import Regating, next_portion, store_limits
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from rota.sched.model.gates import StoredLimit
     from rota.sched.model.names import Announced, HandlerRow
@@ -28,8 +27,8 @@ class Declaring(Regating, Protocol):
         """The rows of the handlers with these short names, or of all handlers."""
 
     @abstractmethod
-    def write_options(self, row: Announced, options: Mapping[str, Any]) -> Steps[None]:
-        """Replaces the options in the row of a handler."""
+    def write_declarations_of(self, row: Announced) -> Steps[None]:
+        """Stores the options and the declarations of a handler."""
 
     @abstractmethod
     def live_workers(self) -> Steps[list[int]]:
@@ -51,14 +50,6 @@ def announce_handlers(
         yield from settle_limits(store, former)
 
 
-def still_declared(store: Declaring, member: int, handlers: Sequence[HandlerRow]) -> Steps[bool]:
-    """Whether the store has the limits that a worker has declared for its handlers."""
-    limited = [each for each in handlers if each.options.get("limit")]
-    rows = yield from store.announced([each.name for each in limited])
-    known = yield from store.named_limits({each.options["limit"]["name"] for each in limited})
-    return intact(limited, member, rows, known)
-
-
 def unsettled(store: Declaring, *, left: bool = False) -> Steps[bool]:
     """Whether `settle_limits` has something to do. Takes no lock."""
     return any((yield from _changes(store, (), left=left)))
@@ -73,7 +64,7 @@ def settle_limits(store: Declaring, former: Collection[str] = (), *, left: bool 
     yield from store.lock_turns()
     rows, limits = yield from _changes(store, former, left=left)
     for row in rows:
-        yield from store.write_options(row, row.options)
+        yield from store.write_declarations_of(row)
     if limits:
         yield from store_limits(store, (yield from store.named_limits(limits)), limits)
     return bool(limits)
@@ -102,7 +93,7 @@ def _changes(
     fleet = yield from _fleet(store, rows)
     fleet = replace(fleet, joining=timedelta(0)) if left else fleet
     pruned = [
-        row._replace(options=with_declarations(row.options, kept))
+        row._replace(**with_declarations(row.options, kept))
         for row in rows
         if len(kept := fleet.in_force(row)) < len(declarations(row))
     ]
@@ -110,7 +101,7 @@ def _changes(
 
 
 def _names(rows: Sequence[Announced]) -> set[str]:
-    return {name for row in rows for name in limit_names(row.options)}
+    return {each.limit["name"] for row in rows for each in declarations(row) if each.limit}
 
 
 def _fleet(store: Declaring, rows: Sequence[Announced]) -> Steps[Fleet]:

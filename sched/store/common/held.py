@@ -76,15 +76,12 @@ def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[Pau
         return None
     paused = [run for run in runs if held.is_paused(run)]
     if not isinstance(change, Pause):
-        # They pass their limits again, because a change of limits leaves paused runs out.
-        yield from store.write_held(job_id, [held.resumed(run)._replace(again=True) for run in paused])
+        yield from store.write_held(job_id, [held.resumed(run) for run in paused])
         return PauseResult(job_id, paused=False, changed=bool(paused))
     now = rfc3339((yield from store.clock()))
-    first = next(
-        filter(None, map(held.pause_of, paused)), {"by": change.by, "at": now, "reason": change.reason or None}
-    )
-    who = str(first["by"]), str(first["at"]), first["reason"]
-    yield from store.write_held(job_id, [held.paused_by(run, *who) for run in runs if not held.is_paused(run)])
+    earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in paused if run["paused_by"]]
+    who = earlier[0] if earlier else (change.by, now, change.reason or None)
+    yield from store.write_held(job_id, [held.paused(run, *who) for run in runs if not held.is_paused(run)])
     return PauseResult(job_id, True, len(paused) < len(runs), *who)
 
 
@@ -95,9 +92,9 @@ def pause_ticks(store: Holding, job_id: str) -> Steps[None]:
 
 
 def resume_ticks(store: Holding, job_id: str) -> Steps[None]:
-    """Resumes the held runs of a locked schedule. They pass their limits again, because an update may have changed their keys."""
+    """Resumes the held runs of a locked schedule."""
     runs = yield from _unpublished(store, job_id)
-    yield from store.write_held(job_id, [held.resumed(run)._replace(again=True) for run in runs if held.is_paused(run)])
+    yield from store.write_held(job_id, [held.resumed(run) for run in runs if held.is_paused(run)])
 
 
 def revise_ticks(store: Holding, job_id: str, settled: Sequence[datetime]) -> Steps[None]:
@@ -111,4 +108,4 @@ def revise_ticks(store: Holding, job_id: str, settled: Sequence[datetime]) -> St
     if runs:
         yield from store.inherit(job_id, [run["scheduled_for"] for run in runs])
     going = [run for run in runs if run["state"] == "held" and not held.is_paused(run)]
-    yield from store.write_held(job_id, [held.resumed(run)._replace(again=True) for run in going])
+    yield from store.write_held(job_id, [held.resumed(run) for run in going])

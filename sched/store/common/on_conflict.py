@@ -4,10 +4,10 @@ The row of the key is locked first, and the job that has it is read afterwards, 
 the same time, each sees the job of the one before.
 
 A replaced job may be running, or dead. The submit does not write to its run, because a caller's open transaction would then hold up
-the end of that attempt. It leaves two marks among the keys instead:
+the end of that attempt. It stores two facts elsewhere:
 
-- One says that the job is replaced. The store begins no further attempt of it, and cancels its run as soon as that waits again.
-- The other names the running job of the key. Each new job of the key is held until that job has ended (`Policy.after`).
+- The job is replaced. The store begins no further attempt of it, and cancels its run as soon as that waits again.
+- The job is the *runner* of the key. Each new job of the key is held until that job has ended (`Policy.after`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.ids import IdRange
 from rota.sched.model.edits import Cancel
-from rota.sched.model.job import REPLACED, JobRef, replacing
+from rota.sched.model.job import JobRef, replacing
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class Keys(Protocol):
-    """The statements that a store provides for `take_key`."""
+    """The statements that a store provides for `take_over`."""
 
     def lock_key(self, job: NewJob) -> Steps[str | None]:
         """Locks the key of a new job. Returns the id of the job that has it, even if it has expired. None if the key is free."""
@@ -45,21 +45,20 @@ class Keys(Protocol):
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
         """As in `Changing`."""
 
-
-class MarkedKeys(Keys, Protocol):
-    """The statements that a store provides for `take_over`."""
-
     def is_there(self, job_id: str) -> Steps[bool]:
         """Whether a job has not ended, or has a dead run."""
 
-    def mark(self, scope: str, key: str, job_id: str, request: str) -> Steps[None]:
-        """Stores a key that has already expired, so that it lasts only as long as its job."""
+    def note_replaced(self, job_id: str, replacement: str) -> Steps[None]:
+        """Stores that a job is replaced, for as long as it is there."""
 
-    def marked(self, scope: str, key: str) -> Steps[str | None]:
-        """The job of a mark. None if there is no such mark."""
+    def note_runner(self, job: NewJob, runner: str) -> Steps[None]:
+        """Stores the runner of a new job's key, for as long as that is there."""
+
+    def runner(self, job: NewJob) -> Steps[str | None]:
+        """The latest runner of a new job's key, if it has one."""
 
 
-def take_over(store: MarkedKeys, job: NewJob, *, repeated: bool) -> Steps[JobRef | NewJob]:
+def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | NewJob]:
     """Frees the key for a new job, and returns the job to store. Returns a reference instead if it must not be stored.
 
     repeated: an earlier try may have stored the job. Another submit may have replaced it since, and must not be undone.
@@ -69,22 +68,20 @@ def take_over(store: MarkedKeys, job: NewJob, *, repeated: bool) -> Steps[JobRef
     former = yield from _free(store, job, repeated=repeated)
     if isinstance(former, JobRef):
         return former
-    running, key = f"running job of {job.scope}", str(job.key)
     if former is not None and (yield from store.is_there(former)):
-        yield from store.cancel(
-            former, None, Cancel(*replacing(job.id))
-        )  # a pause may just have turned its run into a job
-        yield from store.mark(REPLACED, former, former, job.id)
+        # A pause may just have turned its run into a job.
+        yield from store.cancel(former, None, Cancel(*replacing(job.id)))
+        yield from store.note_replaced(former, job.id)
         if (yield from store.has_future(former)):
-            yield from store.mark(running, key, former, "")
-    before = yield from store.marked(running, key)
+            yield from store.note_runner(job, former)
+    before = yield from store.runner(job)
     if before is None or not (yield from store.has_future(before)):
         return job
     return job._replace(policy=replace(job.policy, after=before))
 
 
 def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None]:
-    """The same as `take_over`, for stores of other people that have no marks. Returns None if the job is to be stored."""
+    """The same as `take_over`, for stores of other people that lack the last four statements. Returns None if the job is to be stored."""
     former = None if job.on_conflict == "refuse" else (yield from _free(store, job, repeated=repeated))
     return former if isinstance(former, JobRef) else None
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
-from rota.sched.base.errors import NotFound, NotMigrated, Refused, UsageError
+from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.model.access import Sender
 from rota.sched.model.edits import Cancel
@@ -39,9 +39,6 @@ class Submitting(Finding, Protocol):
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
     ) -> Transaction[list[JobRef | Refused]]:
         """As in `Requests`. A job with `Policy.needs` is due NEVER."""
-
-    def has_edge_table(self) -> Steps[bool]:
-        """Whether the store has had the migration for `needs`."""
 
     def with_edges(self, waiters: Sequence[str]) -> Steps[set[str]]:
         """Those of these jobs that have edges."""
@@ -82,11 +79,6 @@ def keeping_needs(store: object) -> Any:
     return store
 
 
-def check_migrated(store: Submitting) -> Steps[None]:
-    if not (yield from store.has_edge_table()):
-        raise NotMigrated("the store has no table for needs yet: run `rota migrate`, and then grant the rights again")
-
-
 @dataclass
 class _Submit:
     """One submit. `refs` has the answer for each new job by its id, and `stored` the id for each text that names a stored job."""
@@ -98,7 +90,6 @@ class _Submit:
     stored: dict[tuple[str, str | None], str] = field(default_factory=dict)
 
     def all(self, jobs: Sequence[NewJob]) -> Steps[list[JobRef | Refused]]:
-        yield from check_migrated(self.store)
         if self.repeated:
             done = yield from self.store.with_edges([job.id for job in jobs if job.needs])
             self.refs = {job_id: JobRef(job_id, duplicate=False) for job_id in done}

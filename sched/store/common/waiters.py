@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.submit_needs import Submitting, check_migrated
+from rota.sched.store.common.submit_needs import Submitting
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class Waiting(Submitting, Protocol):
         """Opens the edges of members that were noted as dead, and are dead no more. Returns their waiters."""
 
     def release(self, waiters: Sequence[str]) -> Steps[None]:
-        """Makes locked waiters ordinary jobs, which are due now or at their own time. Workers of 0.2.0 do not know `Policy.needs`."""
+        """Makes locked waiters ordinary jobs, which are due now or at their own time."""
 
     def give_up(self, reasons: Mapping[str, str]) -> Steps[None]:
         """Cancels locked waiters."""
@@ -110,8 +110,7 @@ def look(store: Waiting, waiters: Sequence[str], each: int) -> Steps[list[OpenEd
 
 @transaction(pinned=True, generic=True, single=True, again=True, reads=True)
 def sweep(store: Waiting, after: Place | None, most: int = PAGE) -> Steps[list[OpenEdge]]:
-    """Finds nothing in a store that has not been migrated."""
-    return (yield from store.open_after(after, most)) if (yield from store.has_edge_table()) else []
+    return (yield from store.open_after(after, most))
 
 
 @transaction(pinned=True, generic=True, again=True)
@@ -182,7 +181,7 @@ async def forget_edges(store: Waiting, link: AsyncLink) -> None:
 
 @transaction(pinned=True)
 def _forget(store: Waiting) -> Steps[bool]:
-    old = (yield from store.unchecked(RECHECK_SECONDS, 250)) if (yield from store.has_edge_table()) else []
+    old = yield from store.unchecked(RECHECK_SECONDS, 250)
     if not old:
         return False
     gone = {job_id for job_id, what in (yield from store.unfit(old)).items() if what == UNKNOWN}
@@ -197,7 +196,6 @@ def members(
 ) -> Steps[tuple[list[BatchMember], Place | None]]:
     """A page of the members of a job, and the key after which the next page begins. Raises NotFound for an unknown job."""
     if after is None:
-        yield from check_migrated(store)
         after = ((yield from find_job(store, job)), *START[1:])
     most = RESULT_PAGE if results else PAGE
     rows = yield from store.member_rows(after, most, results=results)

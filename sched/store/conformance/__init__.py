@@ -31,7 +31,6 @@ from rota.sched.store.conformance.held import *
 from rota.sched.store.conformance.limits import *
 from rota.sched.store.conformance.membership import *
 from rota.sched.store.conformance.names import *
-from rota.sched.store.conformance.needs import *
 from rota.sched.store.conformance.old_workers import *
 from rota.sched.store.conformance.on_dead import *
 from rota.sched.store.conformance.overdue import *

@@ -11,8 +11,11 @@ from rota.sched.store.postgres.fragments import HAS_CAUSE, OF_HANDLER
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-ERROR_TEXTS = """jsonb_path_query_array(errors, '$[*].* ? (@.type() == "string")')::text"""
-"""The texts in a run's errors, as JSON. The names of their fields stay out, or `--error message` would find every run."""
+ERROR_TEXTS = """concat(backfill, jsonb_path_query_array(errors, '$[*].* ? (@.type() == "string")'))"""
+"""The texts in a run's errors, as JSON. The names of their fields stay out, or `--error message` would find every run.
+
+Scripts also find backfilled runs with `--error "backfilled by"`.
+"""
 ERRORS = f"concat(reason, ' ', {ERROR_TEXTS})"
 
 
@@ -37,6 +40,7 @@ def conditions(
         "args": " and ".join(f"args ->> %(name_{n})s = %(value_{n})s" for n in range(len(which.args or ()))),
         "cause": HAS_CAUSE,
         "error": mentions(errors),
+        "backfilled": "(backfill is not null) = %(backfilled)s",
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",
     }

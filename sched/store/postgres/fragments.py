@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model import causes
-from rota.sched.model.attempts import GOES_ON, NO_RESULT, SPOILED, Death
-from rota.sched.model.backfill import MARK
+from rota.sched.model.attempts import NO_RESULT, SPOILED, Death
 from rota.sched.model.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
-from rota.sched.model.job import FORMER, FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
+from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.run import KEPT
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
 
@@ -48,9 +47,9 @@ def sparse(values: Sequence[object]) -> list[object] | None:
     return None if values.count(None) == len(values) else list(values)
 
 
-REMEMBER = f"""insert into rota.key (scope, key, job_id, request, until)
-  select '{FORMER}', name, id, '', clock_timestamp() + interval '{FORMER_SECONDS} s' from gone where name is not null
-  on conflict (scope, key) do update set job_id = excluded.job_id, until = excluded.until"""
+REMEMBER = f"""insert into rota.former_name (name, job_id, until)
+  select name, id, clock_timestamp() + interval '{FORMER_SECONDS} s' from gone where name is not null
+  on conflict (name) do update set job_id = excluded.job_id, until = excluded.until"""
 """Keeps the names of the deleted jobs in `gone`, so that people can still find them."""
 
 LIVE_MEMBER = """me as materialized (
@@ -72,7 +71,7 @@ JOB_TO_RUN = columns(INHERITED)
 JOB_TO_HISTORY = columns(INHERITED_BY_HISTORY)
 """The columns that history copies from a job whose tick ends without a run."""
 
-_ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage")
+_ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage", "backfill")
 PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
 """The columns of a run that `history` keeps. It keeps `errors`, too, but FINISH adds to them first."""
 
@@ -111,9 +110,6 @@ IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""
 
-BACKFILLED = f"coalesce(errors -> 0 ? '{MARK}', false)"
-"""SQL that is true for a backfilled run (`rota.sched.model.backfill`)."""
-
 IS_SPOILED = f"""coalesce(errors @> '[{{"{SPOILED}": true}}]', false)"""
 """SQL for `Run.spoiled`."""
 
@@ -122,21 +118,13 @@ DURABLE = (
 )
 """A condition that is true, and makes the transaction outlast a crash of Postgres. Handlers end runs with the user's settings."""
 
-PROGRESS = "progress of attempts"
-"""The scope of the keys that have the progress of running attempts, by their fences.
-
-An update of the run's own row would make the handler's transaction fail if it is REPEATABLE READ or SERIALIZABLE.
-"""
-
-NO_OWN_RUN = f"not exists (select from rota.run r where r.job_id = j.id and not {BACKFILLED})"
+NO_OWN_RUN = "not exists (select from rota.run r where r.job_id = j.id and r.backfill is null)"
 """SQL that is true if schedule `j` has no live runs, except backfilled ones."""
 
 
 def covers(run: str) -> str:
     """SQL that is true if limit `l` applies to a run or job. The primary keys of `handler` and `limits` find these limits."""
-    declared = (
-        "jsonb_array_elements(coalesce(h.options -> 'declared', jsonb_build_array(h.options))) #>> '{limit,name}'"
-    )
+    declared = "jsonb_array_elements(coalesce(h.declarations, jsonb_build_array(h.options))) #>> '{limit,name}'"
     return f"""(l.name = any(array(select {declared} from rota.handler h where h.name = {run}.handler)
         || array['queue:' || {run}.queue, 'tenant:' || {run}.tenant])
       and (strpos(l.name, ':') > 0
@@ -205,7 +193,7 @@ CANCEL_NOTE = "!cancel "
 NEEDS_NOTE = "!needs "
 """The prefix of a notification about new members. The ids of their waiters follow."""
 
-UNFINISHED = f"(h.result = '{NO_RESULT}' or h.reason = '{GOES_ON}')"
+UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
 """SQL that is true for row `h` of history if a handler's transaction has written it, and the handler's end has not followed."""
 RESULT_MAY_COME = """(ended_at at time zone 'utc')::date = (clock_timestamp() at time zone 'utc')::date
         and (select m.state from rota.member m where m.id = owner) = 'live'"""

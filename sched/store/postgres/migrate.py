@@ -12,6 +12,7 @@ from alembic import command
 from alembic.config import Config
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
+from rota.sched.store.common.stop_for_upgrade import refuse_if_live
 from rota.sched.store.postgres import migrations, versions
 from rota.sched.store.postgres.connections import engines
 from rota.sched.store.postgres.connections.hosts import Hosts
@@ -23,11 +24,17 @@ TRIES = 30
 PAUSE_SECONDS = 1.5
 """The time between two tries, in which members catch up."""
 
+_LIVE = """
+select kind, host, pid, version from rota.member m
+where state = 'live' and beat_at > clock_timestamp() - make_interval(secs => coalesce(to_jsonb(m) ->> 'lease_s', '15')::float8) order by id
+"""
+"""The earliest schemas have no column for the lease."""
+
 
 def upgrade(url: str) -> str:
     """Upgrades the schema in one transaction and under a lock. Returns its version, which may be that of the next release.
 
-    Raises NotMigrated if the schema is too new, and Unreachable if a table stays locked.
+    Raises NotMigrated if the schema is too new, Refused if members have to stop first, and Unreachable if a table stays locked.
     """
     engine = engines.engine(Hosts(f"postgresql://{url.partition('://')[2]}"), "migrate", 1)
     for _ in range(TRIES):
@@ -55,6 +62,8 @@ def _upgrade(connection: sa.Connection) -> str:
     if version and version > versions.LATEST:  # the deployment went back to this release
         versions.require(version)
         return str(version)
+    if version and version < versions.STOP:  # one that joins after this check is declared dead, and cannot join again
+        refuse_if_live(connection.execute(sa.text(_LIVE)).all())
     config = _config()
     config.attributes["connection"] = connection
     command.upgrade(config, "head")

@@ -5,7 +5,7 @@
 -- comment where they first appear. A job id and a `scheduled_for` identify a run.
 --
 -- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; events; on dead; needs;
--- submits from SQL; first rows.
+-- submits from SQL; older programs; first rows.
 
 create schema rota;
 
@@ -25,7 +25,9 @@ create table rota.job (
   queue text not null,
   handler text not null,
   args jsonb not null,
-  policy jsonb,                             -- the job's own retry, timeout, expires and expect
+  policy jsonb,                             -- its own retry, timeout, expires and expect; its meta and trace; and four notes:
+                                            -- app (that declares the schedule), needs (while it waits for other jobs),
+                                            -- after (the replaced job that it waits for), dead (the death that it reports)
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
   -- When it runs.
@@ -79,7 +81,7 @@ create table rota.run (
   expires_at timestamptz,                   -- too late to begin from then on; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
-  limits text collate "C",                  -- the queue, and the limits with their keys
+  limits text collate "C",                  -- a JSON array: the queue (empty while the run is paused), and each limit with its key
   -- The message.
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held
   dispatch bigint not null,                 -- the number in the run's one valid message
@@ -93,14 +95,18 @@ create table rota.run (
   begun_at timestamptz,
   attempt integer not null default 0,       -- attempts spent, including the running one
   losses smallint not null default 0,       -- workers lost since the claim or redrive
-  errors jsonb,                             -- an array, one entry for each failed attempt
+  errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
   retry_at timestamptz,
-  checkpoint jsonb,                         -- the latest one of its attempts
-  progress jsonb,                           -- the latest report of the running attempt
+  checkpoint jsonb,                         -- the latest one of its attempts; see also the table `checkpoint`
+  progress jsonb,                           -- unused, but older clients select it; see the table `progress`
   -- What users did to it.
   cancel_requested boolean not null default false,
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
+  backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
+  paused_by text,                           -- the pause of a held run whose job has no row
+  paused_reason text,
+  paused_at timestamptz,
   primary key (job_id, scheduled_for),
   constraint run_owned check ((state = 'running') = (owner is not null and fence is not null)),
   constraint run_retry check ((state = 'retrying') = (retry_at is not null))
@@ -130,7 +136,7 @@ create table rota.history (
   ended_at timestamptz not null,
   outcome text not null,
   reason text,
-  result jsonb,
+  result jsonb,                             -- the JSON value null while the result of a block's handler is still due
   queue text not null,
   handler text not null,
   args jsonb not null,
@@ -144,7 +150,9 @@ create table rota.history (
   attempt integer not null,
   losses smallint not null,
   errors jsonb,
-  lineage jsonb
+  lineage jsonb,
+  backfill text,
+  goes_on boolean not null default false    -- a block has completed the run, and its handler has not ended yet
 ) partition by range (ended_at);
 alter table rota.history replica identity full;  -- logical replication needs this for a table without a primary key
 create index history_latest on rota.history (job_id, ended_at);
@@ -174,9 +182,24 @@ create table rota.dead (
   losses smallint not null,
   errors jsonb,
   lineage jsonb,
+  backfill text,
   primary key (job_id, scheduled_for)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index dead_queue on rota.dead (queue, died_at);
+
+create table rota.checkpoint (              -- the latest checkpoint that a block has committed for a tick; it outlasts a death
+  job_id uuid not null,
+  scheduled_for timestamptz not null,
+  value jsonb not null,
+  primary key (job_id, scheduled_for)
+);
+
+-- The latest report of each running attempt. An update of `run` would make the handler's REPEATABLE READ transaction fail.
+create table rota.progress (
+  fence bigint primary key,
+  job_id uuid not null,
+  report jsonb not null
+);
 
 
 -- WHAT DECIDES ABOUT THEM
@@ -190,6 +213,29 @@ create table rota.key (                     -- idempotency keys
   primary key (scope, key)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 create index key_until on rota.key (until);
+
+create table rota.former_name (             -- the names of schedules that have ended, so that people can still find them
+  name text primary key,
+  job_id uuid not null,
+  until timestamptz not null
+);
+
+create table rota.applied (                 -- what `rota apply` remembers of a declared schedule, also after it has ended
+  name text primary key,
+  memories jsonb not null                   -- by app: the latest job, its request, the runs that it has made, and its pause
+);
+
+create table rota.replaced (                -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
+  job_id uuid primary key,                  -- it gets no further attempt
+  replacement uuid not null
+);
+
+create table rota.key_runner (              -- the replaced job of a key that was still running; later jobs of the key wait for it
+  scope text not null,
+  key text not null,
+  job_id uuid not null,
+  primary key (scope, key)
+);
 
 create table rota.queue (
   name text primary key,
@@ -210,6 +256,13 @@ create table rota.limits (
   own jsonb not null default '{}',          -- the rules that users have set, which override them
   state jsonb not null default '{}'         -- its pause, its breaker, and whose turn is next
 ) with (fillfactor = 50);
+
+create table rota.regating (                -- one row while schedulers apply a change of limits to the held runs
+  only_row boolean primary key default true constraint regating_once check (only_row),
+  after_job uuid,                           -- with after_tick, the last run that they have seen
+  after_tick timestamptz,
+  again boolean not null                    -- another pass has to follow
+);
 
 create table rota.access (                  -- the rights of AMQP users
   username text not null,                   -- an AMQP user, or * for every sender
@@ -238,6 +291,7 @@ create table rota.handler (
   args_schema jsonb not null,
   options jsonb not null default '{}',      -- such as its own retry, timeout and isolate
   seen_at timestamptz not null,             -- when a worker last announced it
+  declarations jsonb,                       -- its limit and on_dead in each version of the app, with the workers of that version
   primary key (name, app)
 );
 
@@ -265,7 +319,8 @@ create table rota.member (                  -- schedulers and workers
   ended_at timestamptz,
   watermark bigint not null default 0,      -- the broker has confirmed all its dispatches up to this number
   wakes_at timestamptz,                     -- asleep until this time; null if awake
-  stats jsonb not null default '{}'         -- counters, current runs, and reasons why it is degraded
+  stats jsonb not null default '{}',        -- counters, current runs, and reasons why it is degraded
+  trends jsonb                              -- a day of a worker's figures for the console, packed (sched/model/trends.py)
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 create index member_live on rota.member (id) where state = 'live';
 create index member_ended on rota.member (ended_at) where state <> 'live';
@@ -543,9 +598,34 @@ begin
 end $$;
 
 
+-- OLDER PROGRAMS
+
+-- These refuse the members, and the requests of clients, that would store a fact in its former place (docs/guides/upgrading.md).
+alter table rota.member add constraint upgrade_this_member check (state <> 'live' or version !~ '^0[.][0-3][.]');
+alter table rota.key add constraint upgrade_this_client check (
+  scope not in ('former names', 'declared schedules', 'replaced jobs', 'pass over held runs') and not starts_with(scope, 'running job of '));
+alter table rota.run add constraint upgrade_this_client check (
+  not (errors -> 0 ? 'backfill' or errors -> -1 @> '{"type": "Paused", "interruption": true}')
+  and (paused_by is null or starts_with(limits, '["",')));
+
+create function rota.keep_backfill() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if exists (select from rota.run where job_id = old.job_id and scheduled_for = old.scheduled_for and backfill is null
+      and lineage -> -1 ->> 'died_at' = to_char(old.died_at at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')) then
+    raise exception using errcode = 'check_violation', message = 'this client is too old to redrive a backfilled run: upgrade it';
+  end if;
+  return null;
+end $$;
+
+revoke execute on function rota.keep_backfill from public;
+
+create trigger keep_backfill after delete on rota.dead for each row
+when (old.backfill is not null) execute function rota.keep_backfill();
+
+
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0204');
+insert into rota.migration values ('0401');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

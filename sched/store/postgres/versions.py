@@ -2,7 +2,7 @@
 
 A version has four digits, and the first two are its series. Each release that changes the schema starts a series: 0101 and 0102
 belong to one release, 0201 to a later one. Migrations keep the code of the previous series working. So a release knows that it
-can use the next series, although that does not exist yet.
+can use the next series, although that does not exist yet. A migration that needs a stop skips a series.
 """
 
 from __future__ import annotations
@@ -10,11 +10,14 @@ from __future__ import annotations
 from rota.sched.base.errors import NotMigrated
 from rota.sched.base.version import __version__
 
-LATEST = "0204"
+LATEST = "0401"
 """The last migration in this package."""
 
-REQUIRED = "0021"
+REQUIRED = "0401"
 """The last migration without which this code fails."""
+
+STOP = "0401"
+"""The last migration that no earlier member can work with."""
 
 VERSION = "select version_num from rota.migration"
 

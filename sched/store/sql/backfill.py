@@ -46,7 +46,7 @@ class Backfills(Base):
         (job,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
         runs = [
             claimed(job, fill.tick, fill.due_at, fill.ready_at)._replace(
-                ready_at=fill.ready_at, catchup=True, errors=fill.errors
+                ready_at=fill.ready_at, catchup=True, backfill=fill.backfill
             )
             for fill in fills
         ]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Cancelled
-from rota.sched.model.job import FORMER, FORMER_SECONDS
+from rota.sched.model.job import FORMER_SECONDS
 from rota.sched.model.needs import NEVER
 from rota.sched.model.run import claimed, never_ran, shifted
 from rota.sched.store.common.changes import Paused, StoredJob
@@ -49,10 +49,10 @@ class Changes(Base):
         j, until = t.job.c, shifted(now, FORMER_SECONDS)
         named = yield Query(sa.select(j.name, j.id).where(j.id.in_(ids), j.name.is_not(None)))
         yield Query(Delete(t.job).where(j.id.in_(ids)))
-        rows = [{"id": t.key_id(name, FORMER), "job_id": id_, "request": "", "until": until} for name, id_ in named]
+        rows = [{"id": t.former_id(name), "job_id": id_, "until": until} for name, id_ in named]
         if rows:
-            yield Query(Delete(t.key).where(t.key.c.id.in_([row["id"] for row in rows])))
-            yield Query(sa.insert(t.key), rows)
+            yield Query(Delete(t.former_name).where(t.former_name.c.id.in_([row["id"] for row in rows])))
+            yield Query(sa.insert(t.former_name), rows)
 
     def cancel_runs(
         self, job_id: str, why: str, now: str, tick: str | None = None, *, running: bool

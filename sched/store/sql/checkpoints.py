@@ -1,15 +1,11 @@
-"""The checkpoints that `ctx.transaction` has committed, which outlast a redrive (`rota.sched.model.attempts.COMMITTED`)."""
+"""The checkpoints that `ctx.transaction` has committed, which outlast a redrive."""
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.model.attempts import COMMITTED
-from rota.sched.model.backfill import is_backfilled
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.primary import Delete, portions
 from rota.sched.store.sql.replaced import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps
 
@@ -17,34 +13,33 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.run import Run
 
-_UNTIL = "9999-12-30T00:00:00.000000Z"
-"""The keys of this store have no scope, so this time tells checkpoints from other keys. `request` has the tick, and then the value."""
-_TICK = len(_UNTIL)
+_c, _r = t.checkpoint.c, t.run.c
 
 
 def keep(key: RunKey, text: str) -> Steps[bool]:
     """Stores the checkpoint of a locked run. Returns whether it differs from the one before."""
-    id_, request = t.key_id(str(key), COMMITTED), key.scheduled_for + text
-    if rows := (yield Query(sa.select(t.key.c.request).where(t.key.c.id == id_))):
-        yield Query(sa.update(t.key).where(t.key.c.id == id_).values(request=request))
+    if rows := (yield Query(sa.select(_c.value).where(*_of(key)))):
+        yield Query(sa.update(t.checkpoint).where(*_of(key)).values(value=text))
     else:
-        yield Query(sa.insert(t.key), [{"id": id_, "job_id": key.job_id, "request": request, "until": _UNTIL}])
-    return not rows or rows[0][0] != request
+        yield Query(sa.insert(t.checkpoint), [{**key._asdict(), "value": text}])
+    return not rows or rows[0][0] != text
 
 
 def restored(run: Run) -> Steps[Run]:
     """A redriven or backfilled run with the latest committed checkpoint of its tick, unless it has a later one."""
-    if run.checkpoint is not None or not (run.lineage or is_backfilled(json.loads(run.errors or "[]"))):
+    if run.checkpoint is not None or not (run.lineage or run.backfill):
         return run
-    rows = yield Query(sa.select(t.key.c.request).where(t.key.c.id == t.key_id(str(run.key), COMMITTED)))
-    return run._replace(checkpoint=rows[0][0][_TICK:]) if rows else run
+    rows = yield Query(sa.select(_c.value).where(*_of(run.key)))
+    return run._replace(checkpoint=rows[0][0]) if rows else run
 
 
 def forget() -> Steps[None]:
     """Deletes the checkpoints of ticks that neither a redrive nor a backfill can run again."""
-    k, r = t.key.c, t.run.c
-    run = sa.exists().where(r.job_id == k.job_id, r.scheduled_for == sa.func.substr(k.request, 1, _TICK))
-    gap = sa.exists().where(t.job.c.id == k.job_id) & ~run.where(r.state == "succeeded")
-    unneeded = sa.select(k.id).where(k.until == _UNTIL, ~run.where(LIVE_OR_DEAD), ~gap)
-    for ids in portions(id_ for (id_,) in (yield Query(unneeded))):
-        yield Query(Delete(t.key).where(k.id.in_(ids)))
+    run = sa.exists().where(_r.job_id == _c.job_id, _r.scheduled_for == _c.scheduled_for)
+    gap = sa.exists().where(t.job.c.id == _c.job_id) & ~run.where(_r.state == "succeeded")
+    for key in (yield Query(sa.select(_c.job_id, _c.scheduled_for).where(~run.where(LIVE_OR_DEAD), ~gap))):
+        yield Query(sa.delete(t.checkpoint).where(*_of(key)))
+
+
+def _of(key: tuple[str, str]) -> tuple[sa.ColumnElement[bool], ...]:
+    return _c.job_id == key[0], _c.scheduled_for == key[1]

@@ -119,6 +119,8 @@ class DeadRuns(Base):
         """
         where = [columns.queue == which.queue] if which.queue is not None else []
         where += [columns.tenant == which.tenant] if which.tenant is not None else []
+        if which.backfilled is not None:
+            where.append(columns.backfill.is_not(None) if which.backfilled else columns.backfill.is_(None))
         if which.job is not None:
             where.append(columns["job_id" if "job_id" in columns else "id"] == which.job)
         for key, value in (which.args or {}).items():
@@ -140,7 +142,10 @@ def passes(row: Any, which: Selection) -> bool:
         which.queue in {None, row.queue}
         and which.tenant in {None, row.tenant}
         and (which.handler is None or split_handler(which.handler)[1] == row.handler)
-        and (which.error is None or mentions(which.error, row.reason, json.loads(row.errors or "[]")))
+        and (
+            which.error is None
+            or mentions(which.error, f"{row.reason or ''} {row.backfill or ''}", json.loads(row.errors or "[]"))
+        )
         and (which.cause is None or has_cause(str(row.reason), which.cause))
         and (not which.args or has_args(storable.loads(row.args), which.args))
     )

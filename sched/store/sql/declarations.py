@@ -1,19 +1,17 @@
-"""Statements for the memory of `rota apply` in the SQL store (`sched/store/common/apply.py`), which is kept among the keys."""
+"""Statements for the memory of `rota apply` in the SQL store (`sched/store/common/apply.py`)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.declared_schedules import DECLARED, FOR_EVER, NO_JOB
-from rota.sched.model.job import FORMER
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.primary import Delete, portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 
 class DeclaredSchedules(Base):
@@ -23,26 +21,25 @@ class DeclaredSchedules(Base):
         yield from self.lock_turns()
 
     def declarations(self, names: Sequence[str]) -> Steps[dict[str, str]]:
-        return _read(t.key.c.request, DECLARED, names)
+        return _read(t.applied.c.memories, t.applied_id, names)
 
     def write_declarations(self, texts: Mapping[str, str]) -> Steps[None]:
-        by_id = {t.key_id(name, DECLARED): text for name, text in texts.items()}
+        by_id = {t.applied_id(name): text for name, text in texts.items()}
         for ids in portions(by_id):
-            yield Query(Delete(t.key).where(t.key.c.id.in_(ids)))
-        rows = [{"id": id_, "job_id": NO_JOB, "request": text, "until": FOR_EVER} for id_, text in by_id.items()]
-        yield Query(sa.insert(t.key), rows)
+            yield Query(Delete(t.applied).where(t.applied.c.id.in_(ids)))
+        yield Query(sa.insert(t.applied), [{"id": id_, "memories": text} for id_, text in by_id.items()])
 
     def former_jobs(self, names: Sequence[str]) -> Steps[dict[str, str]]:
-        return _read(t.key.c.job_id, FORMER, names)
+        return _read(t.former_name.c.job_id, t.former_id, names)
 
     def end_schedule(self, job_id: str, why: str) -> Steps[bool]:
         return (yield from self.cancel_job(job_id, why, (yield from self.now())))
 
 
-def _read(column: sa.Column[Any], scope: str, names: Sequence[str]) -> Steps[dict[str, str]]:
-    by_id = {t.key_id(name, scope): name for name in names}
+def _read(column: sa.Column[Any], id_of: Callable[[str], str], names: Sequence[str]) -> Steps[dict[str, str]]:
+    by_id = {id_of(name): name for name in names}
     found: dict[str, str] = {}
     for ids in portions(by_id):
-        rows = yield Query(sa.select(t.key.c.id, column).where(t.key.c.id.in_(ids)))
+        rows = yield Query(sa.select(column.table.c.id, column).where(column.table.c.id.in_(ids)))
         found |= {by_id[id_]: value for id_, value in rows}
     return found

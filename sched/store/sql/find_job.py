@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.model.job import FORMER
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps
@@ -23,14 +22,13 @@ class FindJob(Base):
 
     def jobs_with_key(self, key: str) -> Steps[list[str]]:
         now = yield from self.now()
-        ids = [t.key_id(key), t.key_id(key, FORMER)]
-        k, r = t.key.c, t.run.c
+        k, r, f = t.key.c, t.run.c, t.former_name.c
         lives = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(
             r.job_id == k.job_id, r.ended_at.is_(None)
         )
-        counts = (k.until > now) | ((k.id == ids[0]) & lives)
-        found = dict((yield Query(sa.select(k.id, k.job_id).where(k.id.in_(ids), counts))))
-        return [found[each] for each in ids if each in found][:1]
+        rows = yield Query(sa.select(k.job_id).where(k.id == t.key_id(key), (k.until > now) | lives))
+        rows = rows or (yield Query(sa.select(f.job_id).where(f.id == t.former_id(key), f.until > now)))
+        return [job_id for (job_id,) in rows]
 
     @staticmethod
     def jobs_between(span: IdRange) -> Steps[list[str]]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import sqlalchemy as sa
 from rota.sched.model.edits import Cancelled
-from rota.sched.store.common.on_conflict import MarkedKeys
+from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.outside_transaction import apart
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import locking
@@ -46,7 +46,7 @@ def reserve_keys(ids: Collection[str]) -> Steps[None]:
         yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
 
 
-class Jobs(MarkedKeys, Protocol):
+class Jobs(Keys, Protocol):
     """The statements of the store that `LatestKeys` builds on."""
 
     def now(self) -> Steps[str]: ...
@@ -71,15 +71,18 @@ class LatestKeys:
     def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
         return self.store.jobs_between(span)
 
-    def mark(self, scope: str, key: str, job_id: str, request: str) -> Steps[None]:
-        yield from reserve_keys([t.key_id(key, scope)])
-        yield from self.store.mark(scope, key, job_id, request)
+    def note_replaced(self, job_id: str, replacement: str) -> Steps[None]:
+        yield from insert_missing(t.replaced, [{"job_id": job_id}])
+        yield from self.store.note_replaced(job_id, replacement)
 
-    def marked(self, scope: str, key: str) -> Steps[str | None]:
-        yield from reserve_keys([t.key_id(key, scope)])
-        job_id = yield from self.store.marked(scope, key)
-        if job_id is None:
-            yield Query(sa.delete(t.key).where(t.key.c.id == t.key_id(key, scope)))
+    def note_runner(self, job: NewJob, runner: str) -> Steps[None]:
+        yield from insert_missing(t.key_runner, [{"id": t.runner_id(str(job.key), job.scope)}])
+        yield from self.store.note_runner(job, runner)
+
+    def runner(self, job: NewJob) -> Steps[str | None]:
+        yield from insert_missing(t.key_runner, [{"id": (id_ := t.runner_id(str(job.key), job.scope))}])
+        if (job_id := (yield from self.store.runner(job))) is None:
+            yield Query(sa.delete(t.key_runner).where(t.key_runner.c.id == id_))
         return job_id
 
     @staticmethod

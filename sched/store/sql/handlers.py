@@ -5,19 +5,19 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
 from rota.sched.model.run import shifted
-from rota.sched.store.common.declarations import announce_handlers, still_declared
+from rota.sched.store.common.declarations import announce_handlers
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Sequence
 
     from rota.sched.base.errors import NotFound
 
@@ -53,11 +53,6 @@ class Handlers(Base):
         """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
         return (yield from self._announce(handlers, queues, [] if member is None else [member]))
 
-    @transaction(reads=True)
-    def is_declared(self, member: int, handlers: Sequence[HandlerRow]) -> Steps[bool]:
-        """Whether the store still has the limits that this worker has declared."""
-        return (yield from still_declared(self, member, handlers))
-
     def _announce(
         self, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
     ) -> Steps[list[Clash]]:
@@ -76,6 +71,7 @@ class Handlers(Base):
                 "seen_at": now,
                 "args_schema": json.dumps(dict(h.schema)),
                 "options": json.dumps(dict(h.options)),
+                "declarations": json.dumps(h.declarations),
             }
             for h in handlers
         ]
@@ -90,9 +86,13 @@ class Handlers(Base):
         return (yield from self._announced("", names))
 
     @staticmethod
-    def write_options(row: Announced, options: Mapping[str, Any]) -> Steps[None]:
+    def write_declarations_of(row: Announced) -> Steps[None]:
         mine = (t.handler.c.name == row.name, t.handler.c.app == row.app)
-        yield Query(sa.update(t.handler).where(*mine).values(options=json.dumps(dict(options))))
+        yield Query(
+            sa.update(t.handler)
+            .where(*mine)
+            .values(options=json.dumps(dict(row.options)), declarations=json.dumps(row.declarations))
+        )
 
     @staticmethod
     def live_workers() -> Steps[list[int]]:
@@ -121,6 +121,7 @@ class Handlers(Base):
                 json.loads(row.options),
                 datetime.fromisoformat(row.seen_at),
                 sorted(queues[row.app]),
+                json.loads(row.declarations or "null"),
             )
             for row in rows
         ]

@@ -54,8 +54,8 @@ class HeldRuns(Base):
         changes, now = {RunKey(job_id, run.tick): run for run in runs}, (yield from self.now())
         changed = []
         for key, old in (yield from self.runs_of(changes)).items():
-            _, limits, errors, again = changes[key]
-            run = old._replace(errors=t.json_text(errors))
+            _, limits, by, at, reason, again = changes[key]
+            run = old._replace(paused_by=by, paused_at=at, paused_reason=reason)
             changed.append(run.withdrawn(now)._replace(limits=limits) if again else run.held(limits))
         yield from self.write(changed)
 

@@ -66,6 +66,9 @@ class Housekeeping(Base):
             yield from self.forget(gone)
         yield from _forget_keys(now)
         yield from checkpoints.forget()
+        for table in (t.replaced, t.key_runner):
+            yield from _forget_with_jobs(table)
+        yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
         yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
         yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
         return len(gone)
@@ -91,6 +94,15 @@ class Housekeeping(Base):
 def _ended_before(day: str) -> sa.Select[Any]:
     r = t.run.c
     return sa.select(r.job_id, r.scheduled_for).where(r.ended_at < day, r.state != "dead")
+
+
+def _forget_with_jobs(table: sa.Table, *where: sa.ColumnElement[bool]) -> Steps[None]:
+    """Deletes the rows whose job is neither scheduled, nor alive or dead."""
+    key, job = table.c[0], table.c.job_id
+    there = sa.exists().where(t.job.c.id == job) | sa.exists().where(t.run.c.job_id == job, LIVE_OR_DEAD)
+    gone = sa.select(key, job).where(~there, *where)
+    for each, job_id in (yield Query(gone)):
+        yield Query(sa.delete(table).where(key == each, job == job_id, *where))
 
 
 def _forget_keys(now: str) -> Steps[None]:

@@ -9,9 +9,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.gates import JOB, StoredLimit, gates, is_alone, limit_names, outside, place_limits
+from rota.sched.model.gates import JOB, StoredLimit, gates, is_alone, outside, place_limits
 from rota.sched.model.held import PAUSED_PREFIX
-from rota.sched.model.limits import NEVER
 from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
 _j, _r = t.job.c, t.run.c
 _LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
 _NAMED = _LIMITS.where(t.limit.c.name.in_(sa.bindparam("names", expanding=True)))
-_OPTIONS = sa.select(t.handler.c.name, t.handler.c.options)
+_OPTIONS = sa.select(t.handler.c.name, t.handler.c.options, t.handler.c.declarations)
 _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(sa.bindparam("names", expanding=True)))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
 _HAS_MESSAGE = sa.or_(_r.ready_at.is_(None), _r.dispatch != 0)
@@ -40,9 +39,6 @@ _IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expandi
 _IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
 """Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
 _HELD = sa.select(*t.RUN).where(_r.state == "held")
-_PASS = t.key_id("pass", "limits")
-"""The row in `key` that has the progress of the pass over the held runs (sched/store/common/regate.py)."""
-_PROGRESS = sa.select(t.key.c.request).where(t.key.c.id == _PASS)
 
 
 class Limits(Base):
@@ -71,8 +67,9 @@ class Limits(Base):
         kinds = {(run.queue, run.handler, run.tenant) for run in runs}
         declared: defaultdict[str, set[str]] = defaultdict(set)
         for some in portions({handler for _, handler, _ in kinds}):
-            for handler, options in (yield Query(_OPTIONS, {"names": some})):
-                declared[handler] |= limit_names(json.loads(options))
+            for handler, options, versions in (yield Query(_OPTIONS, {"names": some})):
+                found = json.loads(versions or f"[{options}]")
+                declared[handler] |= {each["limit"]["name"] for each in found if each.get("limit")}
         names = {(q, handler, tenant): [*declared[handler], *place_limits(q, tenant)] for q, handler, tenant in kinds}
         known = yield from self.named_limits({name for some in names.values() for name in some})
         return lambda run: [known[name] for name in names[run.queue, run.handler, run.tenant] if name in known]
@@ -103,14 +100,15 @@ class Limits(Base):
 
     @staticmethod
     def regating() -> Steps[Progress | None]:
-        rows = yield Query(_PROGRESS)
-        return Progress(*json.loads(rows[0][0])) if rows else None
+        rows: list[Any] = yield Query(sa.select(t.regating))
+        return next((Progress(row.after_job and (row.after_job, row.after_tick), row.again) for row in rows), None)
 
     @staticmethod
     def note_regating(progress: Progress | None) -> Steps[None]:
-        yield Query(sa.delete(t.key).where(t.key.c.id == _PASS))
+        yield Query(sa.delete(t.regating))
         if progress is not None:
-            yield Query(sa.insert(t.key).values(id=_PASS, job_id="", request=json.dumps(progress), until=NEVER))
+            job, tick = progress.after or (None, None)
+            yield Query(sa.insert(t.regating).values(name="pass", again=progress.again, after_job=job, after_tick=tick))
 
     def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
         job_id, tick = after or ("", "")

@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.base.errors import NotMigrated
 from rota.sched.store.common.declarations import settle_limits, unsettled
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
@@ -59,13 +60,18 @@ class Members(Base):
         mine = (t.member.c.id == member, t.member.c.state == "live")
         rows = yield Query(sa.select(t.member.c.watermark).where(*mine).with_for_update())
         if rows:
-            figures = {} if stats is None else {"stats": json.dumps({"day": now[:10], **stats})}
+            rest = {"day": now[:10], **(stats or {})}
+            figures = (
+                {} if stats is None else {"trends": t.json_text(rest.pop("trends", None)), "stats": json.dumps(rest)}
+            )
             mark = max(rows[0][0], watermark or 0)
             yield Query(sa.update(t.member).where(*mine).values(**changed, **figures, watermark=mark))
         return bool(rows)
 
     @transaction()
     def identity(self) -> Steps[str]:
-        """The store's unique and permanent id."""
-        ((identity,),) = yield Query(sa.select(t.store.c.id))
+        """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
+        ((identity, version),) = yield Query(sa.select(t.store.c.id, t.store.c.version))
+        if remedy := t.remedy_for(version):
+            raise NotMigrated(f"the store has schema {version}, and this version of Rota needs {t.VERSION}; {remedy}")
         return str(identity)

@@ -8,18 +8,23 @@ from __future__ import annotations
 import threading
 import uuid
 from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import sqlalchemy as sa
+from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.access import Right
+from rota.sched.model.run import shifted
+from rota.sched.store.common.stop_for_upgrade import refuse_if_live
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.base import CLOCKS
 from rota.sched.store.transaction import Query, Steps
 from sqlalchemy import exc
 from sqlalchemy.schema import CreateIndex, CreateTable
 
-LATEST = "0004"
+LATEST = "0005"
 """The last migration in this package. `tables.py` describes its result."""
 
 TRIES = 4
@@ -57,7 +62,19 @@ def _upgrade(engine: sa.Engine) -> None:
             for statement in _first_rows():
                 connection.execute(statement)
         elif (_value(connection, t.migration.c.version_num) or "") < LATEST:
+            if _value(connection, t.store.c.version) < t.VERSION:
+                refuse_if_live(_live(connection))
             run_migrations(connection)
+
+
+def _live(connection: sa.Connection) -> list[Any]:
+    """The members whose lease has not ended."""
+    m, clock = t.member.c, CLOCKS.get(connection.dialect.name)
+    now = rfc3339(connection.scalar(sa.text(clock)).replace(tzinfo=UTC) if clock else datetime.now(UTC))
+    rows = connection.execute(
+        sa.select(m.kind, m.host, m.pid, m.version, m.beat_at, m.lease_s).where(m.state == "live")
+    )
+    return [row for row in rows if shifted(row.beat_at, row.lease_s) > now]
 
 
 def _lock(connection: sa.Connection) -> None:

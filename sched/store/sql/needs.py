@@ -8,13 +8,12 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.attempts import GOES_ON, NO_RESULT
+from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge, is_waiting
 from rota.sched.model.run import seconds_between, shifted
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.primary import Delete, locking, portions
 from rota.sched.store.transaction import Query, Steps
 
@@ -23,7 +22,6 @@ if TYPE_CHECKING:
 
     from rota.sched.store.common.waiters import Place
 
-_MIGRATION = "0004"
 _e, _j, _r = t.need.c, t.job.c, t.run.c
 _KEY = (_e.waiter, _e.place, _e.member)
 _IS_OPEN = _e.outcome.is_(None)
@@ -68,11 +66,6 @@ class Edges(Base):
     """The table `rota_need`."""
 
     keeps_needs = True
-    _has_edge_table = False
-
-    def has_edge_table(self) -> Steps[bool]:
-        self._has_edge_table = self._has_edge_table or _MIGRATION not in (yield from missing_migrations(self.dialect))
-        return self._has_edge_table
 
     @staticmethod
     def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
@@ -153,16 +146,16 @@ class Edges(Base):
     def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
         def ends(ids: list[str]) -> Any:
             worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
-            return sa.select(_r.job_id, _r.state, _r.reason, _r.result, worker).where(_r.job_id.in_(ids))
+            return sa.select(_r.job_id, _r.state, _r.reason, _r.result, _r.goes_on, worker).where(_r.job_id.in_(ids))
 
         found = {job_id: end for job_id, *end in (yield from _by_ids(ends, {edge.member for edge in edges}))}
         notes, failures = [], []
         for edge in sorted(edges, key=itemgetter(0, 1, 2)):
             # A member that was dead a moment ago has no run if a redrive and a pause have made it a job again.
-            missing = ["scheduled" if edge.state else UNKNOWN, None, None, None]
-            outcome, reason, result, worker = found.get(edge.member, missing)
+            missing = ["scheduled" if edge.state else UNKNOWN, None, None, False, None]
+            outcome, reason, result, goes_on, worker = found.get(edge.member, missing)
             if edge._replace(state=outcome if outcome in _NOT_ENDED else None).ended:
-                if (result == NO_RESULT or reason == GOES_ON) and worker == "live":
+                if (result == NO_RESULT or goes_on) and worker == "live":
                     continue
                 notes.append({**_key(edge), "outcome": outcome, "reason": reason, "result": result})
                 if outcome != "succeeded" and not edge.regardless:

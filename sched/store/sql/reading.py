@@ -13,7 +13,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.version import __version__
-from rota.sched.model.attempts import GOES_ON, NO_RESULT
+from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.run import seconds_between, shifted
@@ -113,7 +113,9 @@ class Reading(Base):
         order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
         exact = which.error is None
         if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
-            text = sa.func.lower(sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.errors, ""))
+            text = sa.func.lower(
+                sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.backfill, "") + sa.func.coalesce(c.errors, "")
+            )
             spellings = dict.fromkeys((which.error, escaped(which.error)))
             where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
             exact = True
@@ -185,8 +187,8 @@ class Reading(Base):
         """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
         now, m = (yield from self.now()), t.member.c
         lived = sa.or_(m.state == "live", m.ended_at >= shifted(now, -seconds))
-        rows = yield Query(sa.select(m.stats).where(m.kind == "worker", lived))
-        return now, [found for (stats,) in rows if part in (found := json.loads(stats).get("trends", {}))]
+        rows = yield Query(sa.select(m.trends).where(m.kind == "worker", lived))
+        return now, [found for (text,) in rows if part in (found := json.loads(text or "{}"))]
 
     @transaction(reads=True)
     def status(self) -> Steps[StatusView]:
@@ -254,8 +256,7 @@ class Reading(Base):
         """Checks schema, history, handler names and numbers."""
         ((version,),) = yield Query(sa.select(t.store.c.version))
         text = f"{self.masked_url}, {self.dialect}, schema {version}"
-        if version != t.VERSION:
-            remedy = "run `rota migrate`" if version < t.VERSION else "upgrade Rota on this host"
+        if remedy := t.remedy_for(version):
             return [Check("store", "failed", f"{text}, which does not fit version {__version__}", remedy)]
         days = yield from self._days()
         late = [day["day"] for day in days if day["late"]]
@@ -293,7 +294,7 @@ def _late_result(c: Any) -> sa.Label[Any]:
     """The column `late_result` of ended runs with the columns `c`."""
     worker = sa.select(t.member.c.state).where(t.member.c.id == c.owner).scalar_subquery()
     due = c.result == NO_RESULT
-    return sa.case(((due | (c.reason == GOES_ON)) & (worker == "live"), "pending"), (due, "lost")).label("late_result")
+    return sa.case(((due | c.goes_on) & (worker == "live"), "pending"), (due, "lost")).label("late_result")
 
 
 def _mapping(row: Any) -> Row:
@@ -304,8 +305,6 @@ def _mapping(row: Any) -> Row:
 def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None) -> Row:
     """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
     stored = _mapping(row)
-    if stored.get("reason") == GOES_ON:
-        stored["reason"] = None
     more: Row = {
         "queue_paused": queue_paused,
         "overdue": (overdue or {}).get(stored.get("id", "")),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.model.edits import Cancel
-from rota.sched.model.job import REPLACED, replacing
+from rota.sched.model.job import replacing
 from rota.sched.model.states import is_pending
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.primary import portions
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
     from rota.sched.model.run import Run
 
 LIVE_OR_DEAD = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
-_MARKS = sa.select(t.key.c.job_id, t.key.c.request).where(t.key.c.id.in_(sa.bindparam("ids", expanding=True)))
+_MARKS = sa.select(t.replaced).where(t.replaced.c.job_id.in_(sa.bindparam("ids", expanding=True)))
 
 
 def replacements(jobs: Iterable[str]) -> Steps[dict[str, str]]:
     """Those of these jobs that are replaced, each with its replacement."""
     found: dict[str, str] = {}
-    for some in portions({t.key_id(job_id, REPLACED) for job_id in jobs}):
+    for some in portions(set(jobs)):
         found |= dict((yield Query(_MARKS, {"ids": some})))
     return found
 

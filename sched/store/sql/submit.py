@@ -149,17 +149,19 @@ class Submits(Base):
 
     @staticmethod
     def lock_key(job: NewJob) -> Steps[str | None]:
-        return (yield from Submits.marked(job.scope, str(job.key)))
+        return _job_of(t.key, str(_key(job)))
 
     @staticmethod
-    def marked(scope: str, key: str) -> Steps[str | None]:
-        rows = yield Query(sa.select(t.key.c.job_id).where(t.key.c.id == t.key_id(key, scope)).with_for_update())
-        return (rows[0][0] or None) if rows else None  # a placeholder of `gap_locks.py` has no job
+    def runner(job: NewJob) -> Steps[str | None]:
+        return _job_of(t.key_runner, t.runner_id(str(job.key), job.scope))
 
-    def mark(self, scope: str, key: str, job_id: str, request: str) -> Steps[None]:
-        row = {"id": t.key_id(key, scope), "job_id": job_id, "request": request, "until": (yield from self.now())}
-        yield Query(sa.delete(t.key).where(t.key.c.id == row["id"]))
-        yield Query(sa.insert(t.key), [row])
+    @staticmethod
+    def note_runner(job: NewJob, runner: str) -> Steps[None]:
+        return _put(t.key_runner, t.runner_id(str(job.key), job.scope), runner)
+
+    @staticmethod
+    def note_replaced(job_id: str, replacement: str) -> Steps[None]:
+        return _put(t.replaced, job_id, replacement)
 
     @staticmethod
     def free_key(job: NewJob) -> Steps[None]:
@@ -172,6 +174,17 @@ class Submits(Base):
     @staticmethod
     def is_there(job_id: str) -> Steps[bool]:
         return (yield from _exists(job_id, LIVE_OR_DEAD))
+
+
+def _job_of(table: sa.Table, id_: str) -> Steps[str | None]:
+    rows = yield Query(sa.select(table.c.job_id).where(table.c.id == id_).with_for_update())
+    return (rows[0][0] or None) if rows else None  # a placeholder of `gap_locks.py` has no job
+
+
+def _put(table: sa.Table, key: str, value: str) -> Steps[None]:
+    """Stores a row in a table of two columns."""
+    yield Query(sa.delete(table).where(table.c[0] == key))
+    yield Query(sa.insert(table).values((key, value)))
 
 
 def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Steps[bool]:

@@ -13,7 +13,6 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.backfill import MARK
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.access import Right
 
-VERSION = 2
+VERSION = 3
 """The version of the schema. Members refuse any other, so only a migration that they cannot work without changes it."""
 
 metadata = sa.MetaData()
@@ -38,7 +37,7 @@ _OPTIONS: dict[str, Any] = {
 
 _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
-    **dict.fromkeys(("job_id", "id", "waiter", "member"), sa.String(36)),
+    **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
     **dict.fromkeys(("state", "outcome"), sa.String(20)),
     "version_num": sa.String(32),
@@ -47,23 +46,42 @@ _TYPES = {
     **dict.fromkeys(
         ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes", "rules"), _JSON
     ),
-    **dict.fromkeys(("options", "args_schema"), _JSON),
+    **dict.fromkeys(("options", "args_schema", "declarations", "trends", "memories", "value"), _JSON),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
     "number": sa.BigInteger(),
     **dict.fromkeys(
         ("attempt", "attempts", "losses", "audits", "missed", "runs_left", "version", "pid", "cap", "place"),
         sa.Integer(),
     ),
-    **dict.fromkeys(("catchup", "cancel_requested", "paused", "recurring", "held", "regardless"), sa.Boolean()),
+    **dict.fromkeys(
+        ("catchup", "cancel_requested", "paused", "recurring", "held", "regardless", "goes_on", "again"), sa.Boolean()
+    ),
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
     "expect": sa.Double(),
-    **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since"), sa.String(27)),
+    **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
+
+
+def remedy_for(version: int) -> str | None:
+    """What lets this release use a store whose schema has that version. None if it can."""
+    return None if version == VERSION else "run `rota migrate`" if version < VERSION else "upgrade Rota on this host"
 
 
 def key_id(key: str, scope: str = "") -> str:
     """A hash of an idempotency key and its scope. Their text would be too long for an index."""
     return hashlib.sha256(f"{scope}\0{key}".encode()).hexdigest()[:36]
+
+
+def former_id(name: str) -> str:
+    return key_id(name, "former names")
+
+
+def applied_id(name: str) -> str:
+    return key_id(name, "declared schedules")
+
+
+def runner_id(key: str, scope: str) -> str:
+    return key_id(key, f"running job of {scope}")
 
 
 def json_text(value: Any) -> str | None:
@@ -114,7 +132,7 @@ job = _table(
 A schedule is `held` while one of its runs has to end first.
 """
 
-_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested"
+_RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"
 run = _table(
     "run",
     "job_id scheduled_for",
@@ -125,8 +143,25 @@ run = _table(
     sa.Index("rota_run_ended", "ended_at"),
     sa.Index("rota_run_held", "state", "limits", "due_at"),
 )
-key = _table("key", "id", "job_id request until", "", sa.Index("rota_key_until", "until"))
-"""Idempotency keys, under the id that `key_id` returns."""
+"""`goes_on` has no default, so older clients cannot write a run. They would drop the columns that they do not know."""
+key = _table(
+    "key",
+    "id",
+    "job_id request until",
+    "",
+    sa.Index("rota_key_until", "until"),
+    sa.CheckConstraint(
+        "until < '9999' and length(request) <> 36 and (request <> '' or job_id = '')", "rota_upgrade_this_client"
+    ),
+)
+"""Idempotency keys, under the id that `key_id` returns. The check refuses the other facts that older clients would store here."""
+checkpoint = _table("checkpoint", "job_id scheduled_for", "value")
+former_name = _table("former_name", "id", "job_id until")
+applied = _table("applied", "id", "memories")
+replaced = _table("replaced", "job_id", "replacement")
+key_runner = _table("key_runner", "id", "job_id")
+regating = _table("regating", "name", "again", "after_job after_tick")
+"""`sched/store/postgres/schema.sql` explains these six. Each `id` is a hash, which one of the functions above returns."""
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have an `expect`, with the fields of an `Expected`."""
 need = _table(
@@ -141,7 +176,7 @@ need = _table(
 """The edges between jobs and the jobs that they need. `sched/store/postgres/schema.sql` explains the columns."""
 
 queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
-handler = _table("handler", "name app", "queue args_schema options seen_at")
+handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
 served = _table("served", "queue app", "seen_at")
 event = _table("event", "number", "type at queue", "job_id scheduled_for name handler tenant attempts reason")
 """Events that wait to be published."""
@@ -158,6 +193,10 @@ member = sa.Table(
     ),
     sa.Column("version", sa.String(100), nullable=False),
     _column("ended_at"),
+    _column("trends"),
+    sa.CheckConstraint(
+        "state <> 'live' or substr(version, 1, 4) not in ('0.0.', '0.1.', '0.2.', '0.3.')", "rota_upgrade_this_member"
+    ),
     **_OPTIONS,
     sqlite_autoincrement=True,
 )
@@ -171,5 +210,4 @@ number = _table("number", "name", "last")
 
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
-BACKFILLED = sa.func.coalesce(run.c.errors, "").startswith(f'[{{"{MARK}":')
-"""Whether a run is backfilled (`rota.sched.model.backfill`)."""
+BACKFILLED = run.c.backfill.is_not(None)

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any
 from django.core import checks
 from rota.contrib.django import config, installed_modules, submitting, task_results
 from rota.contrib.django.tasks_api import BaseTaskBackend, InvalidTask, backends, base, exceptions, signals
+from rota.sched.apps.load_app import find_app
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
-from rota.sched.handlers.load_app import find_app
 from rota.sched.model.policy import Retry, positive
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
-    from rota.sched.handlers.app import App
+    from rota.sched.apps.app import App
 
 log = logging.getLogger("rota.django")
 

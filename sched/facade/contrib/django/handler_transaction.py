@@ -20,8 +20,8 @@ from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.common.lent import lent
-from rota.workers.context import RunContext
-from rota.workers.transaction import HandlerTransaction
+from rota.workers.commits.transaction import HandlerTransaction
+from rota.workers.running.context import RunContext
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from rota.sched.handlers.context import Context
     from rota.sched.store.transaction import Transaction, Work
     from rota.sched.store.user_writes import Write
-    from rota.workers.attempt import Block
-    from rota.workers.connection_pools import Pools
+    from rota.workers.attempts.attempt import Block
+    from rota.workers.commits.connection_pools import Pools
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -11,11 +11,11 @@ from django.conf import settings
 from django.utils.module_loading import import_string
 from rota.contrib.django import config
 from rota.contrib.django.installed_modules import import_modules
+from rota.sched.apps.app import App
+from rota.sched.apps.load_app import load_app
+from rota.sched.apps.several_apps import clash, together
 from rota.sched.base.errors import UsageError
-from rota.sched.handlers.app import App
 from rota.sched.handlers.handler import Handler
-from rota.sched.handlers.load_app import load_app
-from rota.sched.handlers.several_apps import clash, together
 
 if TYPE_CHECKING:
     from types import ModuleType

@@ -14,15 +14,15 @@ from rota.contrib.django.tasks_api import backends, base, normalize_json, signal
 from rota.sched.base.errors import Superseded
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.policy import Retry
-from rota.workers import results
-from rota.workers.judge_attempt import DETAILS, judge
+from rota.workers.attempts import results
+from rota.workers.attempts.judge_attempt import DETAILS, judge
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from types import ModuleType
 
-    from rota.sched.handlers.app import App
-    from rota.workers.context import RunContext
+    from rota.sched.apps.app import App
+    from rota.workers.running.context import RunContext
 
 
 def register(app: App, modules: Iterable[ModuleType]) -> None:

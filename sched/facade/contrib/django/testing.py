@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from contextvars import Context as Variables
     from datetime import datetime
 
-    from rota.sched.handlers.app import App
+    from rota.sched.apps.app import App
     from rota.sched.store.transaction import Transaction
     from rota.sched.store.user_writes import Write
     from rota.testing import Ran
@@ -112,7 +112,7 @@ class Sandbox(testing.Sandbox):
         txn = request(*args, **options)
         if connections[self._database.alias] is not self._database or not borrowed.in_transaction(self._database):
             return txn
-        self._uncommitted.append(({*self._database.savepoint_ids}, log := []))
+        self._uncommitted.append(({*self._database.savepoint_ids}, log := list[str]()))
         return undo_log.recorded(txn, log)
 
     def _roll_back(self, roll_back: Callable[..., None], *savepoint: str) -> None:

@@ -14,10 +14,9 @@ import django
 from django.apps import apps
 from rota.contrib.django import project, runs
 from rota.sched.handlers.hooks import Hook
-from rota.sched.handlers.several_apps import apps_in
 
 if TYPE_CHECKING:
-    from rota.sched.handlers.app import App
+    from rota.sched.apps.app import App
 
 if not apps.ready:  # a second setup would undo what the project has added to its logging since the first
     django.setup()
@@ -29,7 +28,7 @@ def __getattr__(reference: str) -> App:
     if ":" not in reference and reference != "app":
         raise AttributeError(reference)
     app = project.load(None if reference == "app" else reference)
-    for each in apps_in(app):
+    for each in app.apps:
         each.run_hooks.insert(0, Hook(runs.as_request, "around_run", "ctx"))  # outermost, as other hooks may use caches
         for handler in each.handlers.values():
             handler.thread_hook = runs.own_connections

@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.access import SHELL, Right, forbidden
-from rota.sched.model.job import FORMER
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -47,10 +46,11 @@ def _ends(table: str, column: str) -> str:
     return f"({within} limit 3) union all ({within} desc limit 1)"
 
 
-WITH_KEY = f"""
-select job_id::text from rota.key k where scope in ('', '{FORMER}') and key = %s and (until > clock_timestamp() or scope = '' and (
-  (select true from rota.job j where j.id = k.job_id) or (select true from rota.run r where r.job_id = k.job_id limit 1)))
-order by scope limit 1
+WITH_KEY = """
+select job_id::text, 1 as rank from rota.key k where scope = '' and key = %(key)s and (until > clock_timestamp()
+  or (select true from rota.job j where j.id = k.job_id) or (select true from rota.run r where r.job_id = k.job_id limit 1))
+union all select job_id::text, 2 from rota.former_name where name = %(key)s and until > clock_timestamp()
+order by rank limit 1
 """
 FIND = f"select distinct id::text from ({' union all '.join(_ends(*place) for place in PLACES)}) x order by 1 limit 5"
 
@@ -114,7 +114,7 @@ class Access(Shared):
 
     @staticmethod
     def jobs_with_key(key: str) -> Steps[list[str]]:
-        return [job_id for (job_id,) in (yield Query(WITH_KEY, [key]))]
+        return [job_id for job_id, _ in (yield Query(WITH_KEY, {"key": key}))]
 
     @staticmethod
     def jobs_between(span: IdRange) -> Steps[list[str]]:

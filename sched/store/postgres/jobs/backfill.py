@@ -8,7 +8,6 @@ from rota.sched.model.backfill import Fill, Recorded
 from rota.sched.model.job import INHERITED
 from rota.sched.store.postgres.fragments import (
     ALONE,
-    BACKFILLED,
     IS_SPOILED,
     JOB_TO_RUN,
     WAKE_CHANNEL,
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
 _WITHIN = "job_id = %(id)s and scheduled_for between %(first)s and %(last)s"
 RECORDED = f"""
 select {tick("scheduled_for")}, state, reason, {tick("at")}, backfilled from (
-  select scheduled_for, state, null as reason, due_at as at, {BACKFILLED} as backfilled from rota.run where {_WITHIN}
+  select scheduled_for, state, null as reason, due_at as at, backfill is not null as backfilled from rota.run where {_WITHIN}
   union all select scheduled_for, 'dead', null, died_at, false from rota.dead where {_WITHIN}
   union all select scheduled_for, case when {IS_SPOILED} then 'succeeded' else outcome end, reason, ended_at, false
     from rota.history where {_WITHIN} and ended_at >= %(since)s
@@ -46,12 +45,12 @@ KEPT = "select (told ->> 'keep_s')::float8 from rota.duty where name = 'retentio
 ADD = f"""
 with added as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN},
-    due_at, claimed_at, ready_at, expires_at, catchup, errors, limits)
+    due_at, claimed_at, ready_at, expires_at, catchup, backfill, limits)
   select j.id, x.tick, j.part, 'waiting', 0, {columns(INHERITED, "j")},
-    x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.errors, j.limits
+    x.due_at, x.ready_at, x.ready_at, {expires("x.due_at")}, true, x.backfill, j.limits
   from (select j.*, {gates("j", "j.id", ALONE)} as limits from rota.job j where j.id = %(id)s offset 0) j,
-    unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(errors)s::jsonb[])
-      x(tick, due_at, ready_at, errors)
+    unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(backfill)s::text[])
+      x(tick, due_at, ready_at, backfill)
   returning ready_at
 )
 select pg_notify('{WAKE_CHANNEL}', {late("min(ready_at)", "true")}) from added

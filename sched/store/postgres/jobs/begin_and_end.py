@@ -8,14 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, partition_of
-from rota.sched.model.attempts import COMMITTED, GOES_ON, NO_RESULT, Begins, Begun, End, Standing
-from rota.sched.model.declared_schedules import FOR_EVER
+from rota.sched.model.attempts import NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
 from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
-    BACKFILLED,
     DEAD,
     DEATH,
     DIED_AGAIN,
@@ -25,7 +23,6 @@ from rota.sched.store.postgres.fragments import (
     LIVE_MEMBER,
     PAST,
     PENDING,
-    PROGRESS,
     SAME_RUN,
     SLOT_NOTE,
     UNFINISHED,
@@ -60,13 +57,14 @@ A row that no transaction has locked has no `xmax`. It skips the lookup, which w
 the instant between that check and the write does hold up the batch, at most until the statement times out and is repeated.
 """
 
-_COMMITTED = f"""select k.request from rota.key k
-    where k.scope = '{COMMITTED}' and k.key = r.job_id::text || '@' || {tick("r.scheduled_for")}"""
+_COMMITTED = (
+    "select c.value::text from rota.checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"
+)
 COPY_CHECKPOINT = f"""
 with x as (
-  insert into rota.key as k (scope, key, job_id, request, until) values ('{COMMITTED}', %(key)s, %(id)s, %(text)s, '{FOR_EVER}')
-  on conflict (scope, key) do update set request = excluded.request where k.request <> excluded.request
-  returning job_id as id, %(tick)s::timestamptz as tick
+  insert into rota.checkpoint as c (job_id, scheduled_for, value) values (%s, %s, %s::jsonb)
+  on conflict (job_id, scheduled_for) do update set value = excluded.value where c.value <> excluded.value
+  returning job_id as id, scheduled_for as tick
 )
 update rota.run r set losses = 0 from x where {SAME_RUN} and r.losses > 0
 """
@@ -75,7 +73,7 @@ BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
   update rota.run r set state = 'running', owner = me.id, fence = nextval('rota.number'), attempt = r.attempt + 1,
-    begun_at = clock_timestamp(), retry_at = null, ready_at = null, progress = null, unknown_since = null
+    begun_at = clock_timestamp(), retry_at = null, ready_at = null, unknown_since = null
   from me cross join {_REFS} with ordinality x(id, tick, dispatch, n)
   where {SAME_RUN} and r.dispatch = x.dispatch
     and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
@@ -87,9 +85,9 @@ took as (
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
     extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
-    r.policy::text, coalesce(r.checkpoint::text, case when r.lineage is not null or {BACKFILLED} then ({_COMMITTED}) end),
+    r.policy::text, coalesce(r.checkpoint::text, case when r.lineage is not null or backfill is not null then ({_COMMITTED}) end),
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
-    r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null
+    r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null or r.backfill is not null
 )
 select me.id, took.* from me left join took on true
 """
@@ -159,15 +157,16 @@ def _finish(free: str) -> str:
 with gone as (
   delete from rota.run r
   using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[],
-    %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[])
-    with ordinality x(id, tick, xfence, outcome, reason, result, error, n)
+    %(reasons)s::text[], %(results)s::jsonb[], %(errors)s::jsonb[], %(going)s::boolean[])
+    with ordinality x(id, tick, xfence, outcome, reason, result, error, goes_on, n)
   where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
-  returning r.*, x.outcome, x.reason, x.result, x.error, x.n
+  returning r.*, x.outcome, x.reason, x.result, x.error, x.goes_on, x.n
 ),
 past as (
-  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result)
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors, result, goes_on)
   select {PAST}, clock_timestamp(), outcome,
-    case when outcome = 'cancelled' then coalesce(cancel_reason, reason) else reason end, {with_error("errors", "error")}, result
+    case when outcome = 'cancelled' then coalesce(cancel_reason, reason) else reason end, {with_error("errors", "error")}, result,
+    goes_on is true
   from gone where outcome <> 'dead'
 ),
 died as (
@@ -213,10 +212,9 @@ _REPORTS = """unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigi
 REPORT = f"""
 with valid as (select x.* from {_REPORTS} join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running'),
 kept as (
-  insert into rota.key (scope, key, job_id, request, until)
-  select distinct on (xfence) '{PROGRESS}', xfence::text, id, (value || jsonb_build_object('at', {tick("clock_timestamp()")}))::text,
-    '{FOR_EVER}'::timestamptz from valid
-  on conflict (scope, key) do update set request = excluded.request
+  insert into rota.progress (fence, job_id, report)
+  select distinct on (xfence) xfence, id, value || jsonb_build_object('at', {tick("clock_timestamp()")}) from valid
+  on conflict (fence) do update set report = excluded.report
 )
 select n, null from valid
 """
@@ -231,8 +229,8 @@ with gone as (
   delete from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running' returning *
 ),
 past as (
-  insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result)
-  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb from gone
+  insert into rota.history ({PAST}, errors, ended_at, outcome, reason, result, goes_on)
+  select {PAST}, errors, clock_timestamp(), 'succeeded', %s, %s::jsonb, %s from gone
 )
 select 1, limits from gone where {DURABLE}
 """
@@ -248,7 +246,7 @@ where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
 def _append_to(today: str) -> str:
     """Updates only today's table of history, because older days may have been exported already. Repeating it adds no second error."""
     return f"""
-update {today} h set reason = coalesce(nullif(h.reason, '{GOES_ON}'), x.reason),
+update {today} h set goes_on = false, reason = coalesce(h.reason, x.reason),
   result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
   errors = {with_error("h.errors", "x.error")}
 from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
@@ -320,7 +318,7 @@ class BeginAndEnd:
     def settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
         if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
-            rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result))
+            rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on))
             yield from _notify(rows)
             return {} if rows else (yield from _standings([end.key]))[0]
         return (yield from _settle(ends))
@@ -333,10 +331,7 @@ class BeginAndEnd:
     def commit_checkpoint(self, end: End) -> Steps[dict[RunKey, Standing]]:
         """Like `settle` for one checkpoint, which also outlasts a redrive. A new one shows that the run is no poison."""
         if not (refused := (yield from _settle([end]))):
-            yield Query(
-                COPY_CHECKPOINT,
-                {"key": str(end.key), "id": end.key.job_id, "tick": end.key.scheduled_for, "text": end.result},
-            )
+            yield Query(COPY_CHECKPOINT, (*end.key, end.result))
         return refused
 
     @transaction(pinned=True, generic=True, single=True, again=True)
@@ -460,7 +455,7 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
-    keys, fences, kinds, reasons, results, errors, seconds, redispatch, *_ = zip(*ends, strict=True)
+    keys, fences, kinds, reasons, results, errors, seconds, redispatch, *_, going = zip(*ends, strict=True)
     return {
         **_keys(keys),
         "fences": array(fences),
@@ -468,4 +463,5 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "reasons": sparse(reasons),
         "results": sparse(results),
         "errors": sparse(errors),
+        "going": array(going) if any(going) else None,
     } | ({"seconds": array(seconds), "redispatch": array(redispatch)} if _STATEMENTS.get(kinds[0]) is RETURN else {})

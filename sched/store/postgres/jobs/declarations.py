@@ -1,25 +1,22 @@
-"""Statements for the memory of `rota apply` (`sched/store/common/apply.py`), which is kept among the keys."""
+"""Statements for the memory of `rota apply` (`sched/store/common/apply.py`)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.model.declared_schedules import DECLARED, FOR_EVER, NO_JOB
-from rota.sched.model.job import FORMER
 from rota.sched.store.postgres.jobs.submit import CANCEL_JOB
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-LOCK = f"select from pg_advisory_xact_lock(hashtext('rota'), hashtext('{DECLARED}'))"
-READ = f"select key, request from rota.key where scope = '{DECLARED}' and key = any(%s::text[])"
-WRITE = f"""
-insert into rota.key (scope, key, job_id, request, until)
-select '{DECLARED}', name, '{NO_JOB}', memory, '{FOR_EVER}' from unnest(%s::text[], %s::text[]) x(name, memory) order by name
-on conflict (scope, key) do update set request = excluded.request
+LOCK = "select from pg_advisory_xact_lock(hashtext('rota'), hashtext('declared schedules'))"
+READ = "select name, memories::text from rota.applied where name = any(%s::text[])"
+WRITE = """
+insert into rota.applied (name, memories) select * from unnest(%s::text[], %s::jsonb[]) order by 1
+on conflict (name) do update set memories = excluded.memories
 """
-FORMER_JOBS = f"select key, job_id::text from rota.key where scope = '{FORMER}' and key = any(%s::text[])"
+FORMER_JOBS = "select name, job_id::text from rota.former_name where name = any(%s::text[])"
 
 
 class DeclaredSchedules:

@@ -22,7 +22,6 @@ from rota.sched.model.states import is_admitted
 from rota.sched.store.common.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
-    BACKFILLED,
     HELD,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
@@ -72,19 +71,19 @@ limit %(limit)s for update skip locked
 """
 
 ALIVE_JOBS = f"""
-select job_id::text, count(*) filter (where not {BACKFILLED})::int, bool_or({BACKFILLED}),
-  min(claimed_at) filter (where not {BACKFILLED} and {state_that(is_admitted)})
+select job_id::text, count(*) filter (where backfill is null)::int, bool_or(backfill is not null),
+  min(claimed_at) filter (where backfill is null and {state_that(is_admitted)})
 from rota.run where job_id = any(%(ids)s::uuid[]) group by 1
 """
 OWN_RUNS = (
-    f"select {tick('scheduled_for')} from rota.run where job_id = %(id)s and not {BACKFILLED} order by scheduled_for"
+    f"select {tick('scheduled_for')} from rota.run where job_id = %(id)s and backfill is null order by scheduled_for"
 )
 
 # Lets the held ticks of these schedules go before their backfilled runs (GIVE_WAY).
 POSTPONE = f"""
 with behind as materialized (
   select job_id as id, scheduled_for as tick, ctid as place from rota.run
-  where job_id = any(%(ids)s::uuid[]) and {BACKFILLED} and ready_at is not null and begun_at is null and due_at <= now()
+  where job_id = any(%(ids)s::uuid[]) and backfill is not null and ready_at is not null and begun_at is null and due_at <= now()
   order by 1, 2 for update skip locked
 )
 update rota.run r set due_at = x.at, expires_at = r.expires_at + (x.at - r.due_at)

@@ -5,27 +5,25 @@ Workers announce their handlers at the start and every ten minutes. An app that 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
-from rota.sched.base.errors import NotMigrated
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
-from rota.sched.store.common.declarations import announce_handlers, still_declared
+from rota.sched.store.common.declarations import announce_handlers
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
     from datetime import timedelta
 
     from rota.sched.base.errors import NotFound
 
 ANNOUNCE = """
-insert into rota.handler (name, app, queue, args_schema, options, seen_at)
-select name, app, queue, args_schema, options, clock_timestamp()
-from unnest(%s::text[], %s::text[], %s::text[], %s::jsonb[], %s::jsonb[]) x(name, app, queue, args_schema, options)
+insert into rota.handler (name, app, queue, args_schema, options, declarations, seen_at)
+select *, clock_timestamp() from unnest(%s::text[], %s::text[], %s::text[], %s::jsonb[], %s::jsonb[], %s::jsonb[])
 on conflict (name, app) do update set queue = excluded.queue, args_schema = excluded.args_schema,
-  options = excluded.options, seen_at = excluded.seen_at
+  options = excluded.options, declarations = excluded.declarations, seen_at = excluded.seen_at
 """
 
 SERVE = """
@@ -34,8 +32,6 @@ select queue, app, clock_timestamp() from unnest(%s::text[]) q(queue), unnest(%s
 on conflict (queue, app) do update set seen_at = excluded.seen_at
 """
 
-CAN_REACT = "select 1 from pg_trigger where tgrelid = 'rota.dead'::regclass and tgname = 'on_dead'"
-
 
 def _recent(row: str) -> str:
     return f"(%(age)s::interval is null or {row}.seen_at > clock_timestamp() - %(age)s::interval)"
@@ -43,7 +39,7 @@ def _recent(row: str) -> str:
 
 ANNOUNCED = f"""
 select h.name, h.app, h.queue, h.args_schema, h.options, h.seen_at,
-  array(select s.queue from rota.served s where s.app = h.app and {_recent("s")} order by s.queue)
+  array(select s.queue from rota.served s where s.app = h.app and {_recent("s")} order by s.queue), h.declarations
 from rota.handler h where {_recent("h")} and (%(names)s::text[] is null or h.name = any(%(names)s::text[]))
 order by h.seen_at desc, h.app
 """
@@ -64,16 +60,9 @@ class Handlers(Shared):
         """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
         return (yield from self._announce(handlers, queues, [] if member is None else [member]))
 
-    @transaction(reads=True)
-    def is_declared(self, member: int, handlers: Sequence[HandlerRow]) -> Steps[bool]:
-        """Whether the store still has the limits that this worker has declared."""
-        return (yield from still_declared(self, member, handlers))
-
     def _announce(
         self, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
     ) -> Steps[list[Clash]]:
-        if any("on_dead" in h.options for h in handlers) and not (yield Query(CAN_REACT)):
-            raise NotMigrated("the store's schema is too old for `on_dead`: run `rota migrate`")
         yield from announce_handlers(self, handlers, members, lambda rows: self._write_handlers(rows, queues))
         names = {h.name for h in handlers}
         return [clash for clash in (yield from current_clashes()) if clash.handler in names]
@@ -93,6 +82,7 @@ class Handlers(Shared):
                 [h.queue for h in handlers],
                 [Jsonb(dict(h.schema)) for h in handlers],
                 [Jsonb(dict(h.options)) for h in handlers],
+                [Jsonb(h.declarations) for h in handlers],
             ],
         )
         yield Query(SERVE, [list(queues), sorted({h.app for h in handlers})])
@@ -102,10 +92,10 @@ class Handlers(Shared):
         return (yield from _announced(names))
 
     @staticmethod
-    def write_options(row: Announced, options: Mapping[str, Any]) -> Steps[None]:
+    def write_declarations_of(row: Announced) -> Steps[None]:
         yield Query(
-            "update rota.handler set options = %s where name = %s and app = %s",
-            [Jsonb(dict(options)), row.name, row.app],
+            "update rota.handler set options = %s, declarations = %s where name = %s and app = %s",
+            [Jsonb(dict(row.options)), Jsonb(row.declarations), row.name, row.app],
         )
 
     @staticmethod

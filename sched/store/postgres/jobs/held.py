@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from psycopg.types.json import Jsonb
 from rota.sched.model.held import NO_QUEUE
 from rota.sched.store.postgres.fragments import HELD, JOB_TO_RUN, SAME_JOB, SAME_RUN, array, tick
 from rota.sched.store.transaction import Query, Steps
@@ -29,12 +28,12 @@ select job_id, part, {JOB_TO_RUN}, scheduled_for, due_at, least(due_at, claimed_
 
 # A sweep reads the runs from a low watermark on, so the claim of a run that is no longer held counts from here.
 WRITE_HELD = f"""
-update rota.run r set limits = x.limits, errors = x.errors,
+update rota.run r set limits = x.limits, paused_by = x.by, paused_at = x.at, paused_reason = x.reason,
   state = case when x.again then 'waiting' else 'held' end,
   ready_at = case when x.again then clock_timestamp() else {HELD} end,
   claimed_at = case when x.again then clock_timestamp() else r.claimed_at end
-from unnest(%(ticks)s::timestamptz[], %(limits)s::text[], %(errors)s::jsonb[], %(again)s::boolean[])
-  x(tick, limits, errors, again)
+from unnest(%(tick)s::timestamptz[], %(limits)s::text[], %(by)s::text[], %(at)s::timestamptz[], %(reason)s::text[], %(again)s::boolean[])
+  x(tick, limits, by, at, reason, again)
 where r.job_id = %(id)s and r.scheduled_for = x.tick
 """
 
@@ -74,9 +73,9 @@ class HeldRuns:
     @staticmethod
     def write_held(job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
         if runs:
-            columns = {"ticks": [run.tick for run in runs], "limits": [run.limits for run in runs]}
-            errors = [None if run.errors is None else Jsonb(run.errors) for run in runs]
-            yield Query(WRITE_HELD, {"id": job_id, **columns, "errors": errors, "again": [run.again for run in runs]})
+            yield Query(
+                WRITE_HELD, {"id": job_id, **{name: [getattr(run, name) for run in runs] for name in runs[0]._fields}}
+            )
 
     @staticmethod
     def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:

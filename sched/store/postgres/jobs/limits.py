@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
-from rota.sched.model.declared_schedules import FOR_EVER, NO_JOB
 from rota.sched.model.held import PAUSED_PREFIX
 from rota.sched.model.limits import JOB, StoredLimit
 from rota.sched.store.common.regate import Progress
@@ -57,14 +55,13 @@ update rota.run r set ready_at = case when not x.runs then greatest(clock_timest
 from x where {SAME_RUN}
 """
 
-# A key has the progress of the pass over the held runs (sched/store/common/regate.py). No sender has its scope. REQUEST_REGATING
-# needs no lock.
-_PROGRESS = "scope = 'pass over held runs' and key = ''"
-_NOTE = f"""insert into rota.key as noted (scope, key, job_id, until, request) values ('pass over held runs', '', '{NO_JOB}', '{FOR_EVER}',"""
-REGATING = f"select request::jsonb from rota.key where {_PROGRESS}"
-NOTE_REGATING = f"{_NOTE} %s) on conflict (scope, key) do update set request = excluded.request"
-REQUEST_REGATING = f"""{_NOTE} '{{"again": true}}')
-on conflict (scope, key) do update set request = (noted.request::jsonb || excluded.request::jsonb)::text"""
+# The progress of the pass over the held runs (sched/store/common/regate.py). REQUEST_REGATING needs no lock.
+REGATING = f"select case when after_job is not null then array[after_job::text, {tick('after_tick')}] end, again from rota.regating"
+NOTE_REGATING = """
+insert into rota.regating (after_job, after_tick, again) values (%s, %s, %s)
+on conflict (only_row) do update set after_job = excluded.after_job, after_tick = excluded.after_tick, again = excluded.again
+"""
+REQUEST_REGATING = "insert into rota.regating (again) values (true) on conflict (only_row) do update set again = true"
 
 _RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.policy, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
@@ -143,16 +140,16 @@ class Limits:
     @staticmethod
     def regating() -> Steps[Progress | None]:
         rows = yield Query(REGATING)
-        return Progress(**rows[0][0]) if rows else None
+        return Progress(*rows[0]) if rows else None
 
     @staticmethod
     def note_regating(progress: Progress | None) -> Steps[None]:
         if not (yield Query(REGATING)):
             yield Query(f"notify {WAKE_CHANNEL}")
         if progress is None:
-            yield Query(f"delete from rota.key where {_PROGRESS}")
+            yield Query("delete from rota.regating")
         else:
-            yield Query(NOTE_REGATING, [json.dumps(progress._asdict())])
+            yield Query(NOTE_REGATING, [*(progress.after or (None, None)), progress.again])
 
     @staticmethod
     def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:

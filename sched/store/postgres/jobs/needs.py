@@ -116,7 +116,7 @@ with x as materialized (
     coalesce(h.outcome, case coalesce({_STATE}, '') when '' then '{UNKNOWN}' when 'dead' then 'dead' end) as outcome,
     case when h.outcome is null then {_DEATH} else h.reason end as reason
   from unnest(%s::uuid[], %s::int[], %s::uuid[]) e(waiter, place, member)
-  left join lateral (select outcome, reason, result, ended_at, owner {_PAST}) h on true
+  left join lateral (select outcome, reason, result, ended_at, owner, goes_on {_PAST}) h on true
   where {_COMPLETE}
 ),
 {_NOTE_X}"""
@@ -127,7 +127,7 @@ with x as materialized (
   select e.at, h.outcome, h.reason, h.result from (
     select ctid as at, member from rota.need where waiter = %s and outcome is null order by place, member limit %s) e
   cross join lateral (
-    select outcome, reason, result, ended_at, owner from rota.history h where h.job_id = e.member and h.ended_at <= now()
+    select outcome, reason, result, ended_at, owner, goes_on from rota.history h where h.job_id = e.member and h.ended_at <= now()
     order by h.ended_at desc limit 1) h
   where {_COMPLETE}
 ),
@@ -235,12 +235,6 @@ class Edges:
     """The table `need`."""
 
     keeps_needs = True
-    _has_edge_table = False
-
-    def has_edge_table(self) -> Steps[bool]:
-        if not self._has_edge_table:
-            ((self._has_edge_table,),) = yield Query("select to_regclass('rota.need') is not null")
-        return self._has_edge_table
 
     @staticmethod
     def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:

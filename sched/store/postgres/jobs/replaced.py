@@ -6,22 +6,22 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.edits import Cancel
-from rota.sched.model.job import REPLACED, replacing
+from rota.sched.model.job import replacing
 from rota.sched.store.postgres.fragments import PAST, PENDING, SAME_RUN, SLOT_NOTE, WAKE_CHANNEL, array, tick
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-IS_REPLACED = f"(select true from rota.key k where k.scope = '{REPLACED}' and k.key = r.job_id::text) is not null"
-"""SQL that is true if the job of run `r` is replaced. With `exists`, the planner could read all marks into a hash table."""
+IS_REPLACED = "(select true from rota.replaced k where k.job_id = r.job_id) is not null"
+"""SQL that is true if the job of run `r` is replaced. With `exists`, the planner could read all rows into a hash table."""
 
 _WHY = Cancel(*replacing("{}")).why
 
 DROP = f"""
 with x as materialized (
-  select r.job_id as id, r.scheduled_for as tick, k.request as replacement
-  from unnest(%(ids)s::uuid[]) j(id) join rota.key k on k.scope = '{REPLACED}' and k.key = j.id::text
+  select r.job_id as id, r.scheduled_for as tick, k.replacement::text
+  from unnest(%(ids)s::uuid[]) j(id) join rota.replaced k on k.job_id = j.id
   join rota.run r on r.job_id >= j.id and r.job_id <= j.id
   where r.{PENDING} for update of r skip locked
 ),

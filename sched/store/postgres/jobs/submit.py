@@ -194,11 +194,13 @@ IS_THERE = """
 select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s)
   or exists (select from rota.dead where job_id = %(id)s)
 """
-MARK = """
-insert into rota.key (scope, key, job_id, request, until) values (%s, %s, %s, %s, clock_timestamp())
-on conflict (scope, key) do update set job_id = excluded.job_id, request = excluded.request, until = excluded.until
+NOTE_REPLACED = """
+insert into rota.replaced (job_id, replacement) values (%s, %s) on conflict (job_id) do update set replacement = excluded.replacement
 """
-MARKED = f"select job_id::text from rota.key {_OF_KEY}"
+NOTE_RUNNER = """
+insert into rota.key_runner (scope, key, job_id) values (%s, %s, %s) on conflict (scope, key) do update set job_id = excluded.job_id
+"""
+RUNNER = f"select job_id::text from rota.key_runner {_OF_KEY}"
 HAS_FUTURE = """
 select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s),
   current_setting('transaction_isolation') <> 'read committed'
@@ -353,12 +355,16 @@ class Submits(Shared):
         return bool((yield Query(IS_THERE, {"id": job_id}))[0][0])
 
     @staticmethod
-    def mark(scope: str, key: str, job_id: str, request: str) -> Steps[None]:
-        yield Query(MARK, [scope, key, job_id, request])
+    def note_replaced(job_id: str, replacement: str) -> Steps[None]:
+        yield Query(NOTE_REPLACED, [job_id, replacement])
 
     @staticmethod
-    def marked(scope: str, key: str) -> Steps[str | None]:
-        rows = yield Query(MARKED, [scope, key])
+    def note_runner(job: NewJob, runner: str) -> Steps[None]:
+        yield Query(NOTE_RUNNER, [job.scope, job.key, runner])
+
+    @staticmethod
+    def runner(job: NewJob) -> Steps[str | None]:
+        rows = yield Query(RUNNER, [job.scope, job.key])
         return rows[0][0] if rows else None
 
     @staticmethod

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
-from rota.sched.model.attempts import GOES_ON, NO_RESULT
+from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.create_history_days import DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
-from rota.sched.store.postgres.fragments import ALIVE, HELD, PROGRESS, RESULT_MAY_COME, array, quoted, tick
+from rota.sched.store.postgres.fragments import ALIVE, HELD, RESULT_MAY_COME, array, quoted, tick
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.jobs.shared import Shared
@@ -94,18 +94,16 @@ _EXPRESSIONS = {
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
     "limits": "limits::jsonb",
-    "progress": f"coalesce((select request::jsonb from rota.key where scope = '{PROGRESS}' and key = x.fence::text), progress)",
-    "late_result": f"""case when (result = '{NO_RESULT}' or reason = '{GOES_ON}') and {RESULT_MAY_COME} then 'pending'
+    "progress": "(select report from rota.progress p where p.fence = x.fence)",
+    "late_result": f"""case when (result = '{NO_RESULT}' or goes_on) and {RESULT_MAY_COME} then 'pending'
         when result = '{NO_RESULT}' then 'lost' end""",
-    "reason": f"nullif(reason, '{GOES_ON}')",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",
 }
 """SQL expressions for columns that need one. Columns whose names end with `_at` are times and are formatted, too."""
 
 
 _MEMBER = {
-    **{name: f"m.{name}" for name in ("id", "kind", "host", "pid", "version", "state", "lease_s")},
-    "stats": "m.stats - 'trends'",
+    **{name: f"m.{name}" for name in ("id", "kind", "host", "pid", "version", "state", "lease_s", "stats")},
     "started_at": tick("m.started_at"),
     "beat_s": "round(extract(epoch from clock_timestamp() - m.beat_at)::numeric, 3)::float8",
 }
@@ -115,7 +113,7 @@ where m.state = 'live' or m.ended_at >= least(clock_timestamp() - interval '1 ho
   date_trunc('day', clock_timestamp() at time zone 'utc') at time zone 'utc')
 order by m.id"""
 TRENDS = """
-select (stats -> 'trends') - %(unwanted)s::text[] from rota.member
+select trends - %(unwanted)s::text[] from rota.member
 where kind = 'worker' and (state = 'live' or ended_at >= clock_timestamp() - make_interval(secs => %(seconds)s))
 """
 

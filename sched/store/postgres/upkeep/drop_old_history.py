@@ -13,11 +13,10 @@ from typing import TYPE_CHECKING
 from psycopg import errors
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
-from rota.sched.model.attempts import COMMITTED
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
-from rota.sched.store.postgres.fragments import PROGRESS, tick
+from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -30,11 +29,12 @@ KEYS_AT_ONCE = 5_000
 
 FORGET_MEMBERS = "delete from rota.member where state <> 'live' and ended_at < clock_timestamp() - interval '2 days'"
 
+_NEEDED = """coalesce((select true from rota.job j where j.id = k.job_id),
+    (select true from rota.run r where r.job_id = k.job_id limit 1),
+    (select true from rota.dead d where d.job_id = k.job_id limit 1), false)"""
 FORGET_KEYS = f"""
 with old as materialized (
-  select ctid as place, coalesce((select true from rota.job j where j.id = k.job_id),
-    (select true from rota.run r where r.job_id = k.job_id limit 1),
-    (select true from rota.dead d where d.job_id = k.job_id limit 1), false) as needed
+  select ctid as place, {_NEEDED} as needed
   from rota.key k where until < (select clock_timestamp() - interval '{KEY_RECHECK_SECONDS} s')
   order by until limit %s for update of k skip locked
 ),
@@ -43,17 +43,19 @@ gone as (delete from rota.key where ctid = any(array(select place from old where
 select 1 from old
 """
 
-_SAME_TICK = f"""job_id = k.job_id and k.key = job_id::text || '@' || {tick("scheduled_for")}"""
-# A schedule may backfill a tick that has not succeeded. Older successes would take long to find, and only leave a key behind.
+_SAME_TICK = "job_id = k.job_id and scheduled_for = k.scheduled_for"
+# A schedule may backfill a tick that has not succeeded. Older successes would take long to find, and only leave a row behind.
 FORGET_CHECKPOINTS = f"""
-delete from rota.key k where scope = '{COMMITTED}'
-  and not exists (select from rota.run where {_SAME_TICK}) and not exists (select from rota.dead where {_SAME_TICK})
+delete from rota.checkpoint k
+where not exists (select from rota.run where {_SAME_TICK}) and not exists (select from rota.dead where {_SAME_TICK})
   and (not exists (select from rota.job j where j.id = k.job_id)
     or exists (select from rota.history where {_SAME_TICK} and outcome = 'succeeded' and ended_at > now() - interval '1 hour'))
 """
-FORGET_PROGRESS = f"""
-delete from rota.key k where scope = '{PROGRESS}' and not exists (select from rota.run r where r.job_id = k.job_id and r.fence::text = k.key)
-"""
+FORGET_PROGRESS = "delete from rota.progress k where not exists (select from rota.run r where r.job_id = k.job_id and r.fence = k.fence)"
+FORGET_WITH_JOBS = [
+    f"delete from rota.{table} where ctid = any(array(select ctid from rota.{table} k where {old}not {_NEEDED} for update skip locked))"
+    for table, old in (("replaced", ""), ("key_runner", ""), ("former_name", "until < clock_timestamp() and "))
+]
 
 STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"
 
@@ -112,10 +114,9 @@ def _drop_unread(day: str) -> Steps[str | None]:
 
 @transaction()
 def _forget() -> Steps[int]:
-    """Deletes old members, old checkpoints and a batch of expired keys. Returns the number of keys that it has looked at."""
-    yield Query(FORGET_CHECKPOINTS)
-    yield Query(FORGET_PROGRESS)
-    yield Query(FORGET_MEMBERS)
+    """Deletes old members, what belongs to jobs that are gone, and a batch of expired keys. Returns the number of keys that it has looked at."""
+    for statement in (FORGET_CHECKPOINTS, FORGET_PROGRESS, *FORGET_WITH_JOBS, FORGET_MEMBERS):
+        yield Query(statement)
     return len((yield Query(FORGET_KEYS, [KEYS_AT_ONCE])))
 
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _DAY = "to_char(clock_timestamp() at time zone 'utc', 'YYYY-MM-DD')"
 _WITH_DAY = f"jsonb_build_object('day', {_DAY}) || %s"
 BEAT = f"""
-update rota.member set beat_at = clock_timestamp(), stats = {_WITH_DAY},
+update rota.member set beat_at = clock_timestamp(), stats = {_WITH_DAY}, trends = %s,
   watermark = greatest(watermark, coalesce(%s, watermark))
 where id = %s and state = 'live' returning {tick("clock_timestamp()")}
 """
@@ -32,7 +32,7 @@ class Members(Shared):
     @transaction(single=True, again=True, pinned=True)
     def figures(self) -> Steps[list[Mapping[str, Any]]]:
         """The `stats` of the live members' last heartbeats."""
-        return [stats for (stats,) in (yield Query("select stats - 'trends' from rota.member where state = 'live'"))]
+        return [stats for (stats,) in (yield Query("select stats from rota.member where state = 'live'"))]
 
     @transaction()
     def join(self, new: NewMember) -> Steps[int]:
@@ -55,7 +55,7 @@ class Members(Shared):
         member. It must drop all its work and join under a new id.
         """
         lows = self.schedulers[member].due.lowest if member in self.schedulers else {}
-        rows = yield Query(BEAT, [Jsonb({**stats, "seen": lows} if lows else dict(stats)), watermark, member])
+        rows = yield Query(BEAT, [*_figures({**stats, "seen": lows} if lows else stats), watermark, member])
         return rows[0][0] if rows else None
 
     @transaction()
@@ -67,9 +67,9 @@ class Members(Shared):
         kinds = yield Query("select kind from rota.member where id = %s for update", [member])
         yield Query(
             "update rota.member set state = 'left', ended_at = clock_timestamp(), wakes_at = null, "
-            f"stats = coalesce({_WITH_DAY}, stats), watermark = greatest(watermark, coalesce(%s, watermark)) "
+            f"stats = coalesce({_WITH_DAY}, stats), trends = coalesce(%s, trends), watermark = greatest(watermark, %s) "
             "where id = %s and state = 'live'",
-            [None if stats is None else Jsonb(dict(stats)), watermark, member],
+            [*((None, None) if stats is None else _figures(stats)), watermark, member],
         )
         if kinds and kinds[0][0] == "worker" and (yield from unsettled(self, left=True)):
             yield from settle_limits(self, left=True)
@@ -82,3 +82,10 @@ class Members(Shared):
             versions.require(version)
         rows = yield Query("select id::text from rota.store")
         return str(rows[0][0])
+
+
+def _figures(stats: Mapping[str, Any]) -> tuple[Jsonb, Jsonb | None]:
+    """The columns `stats` and `trends`."""
+    rest = dict(stats)
+    trends = rest.pop("trends", None)
+    return Jsonb(rest), Jsonb(trends) if trends else None

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.expect import Expected
 from rota.sched.store.common.overdue import LISTED, Expecting, find_overdue
-from rota.sched.store.postgres.fragments import BACKFILLED, tick
+from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ EXPECTING = f"""
 select coalesce(j.id, e.job_id)::text, j.name, j.policy -> 'expect', coalesce({tick("j.scheduled_for")}, ''),
   case when e.job_id is not null then {_EXPECTED} end,
   (select {tick("max(h.ended_at)")} from rota.history h
-    where h.job_id = j.id and h.ended_at > %(after)s and h.ended_at <= %(now)s and h.outcome = 'succeeded' and not {BACKFILLED})
+    where h.job_id = j.id and h.ended_at > %(after)s and h.ended_at <= %(now)s and h.outcome = 'succeeded' and backfill is null)
 from (select * from rota.job where policy ? 'expect') j full join rota.expected e on e.job_id = j.id
 """
 

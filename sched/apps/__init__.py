@@ -1,0 +1,1 @@
+"""Apps: they collect handlers, hooks and schedules, and give them a client."""

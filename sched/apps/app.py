@@ -1,0 +1,374 @@
+"""An app: the handlers, hooks and schedules that a worker serves.
+
+An App does no I/O and reads no environment variables. A worker loads it by `module:app`.
+"""
+
+from __future__ import annotations
+
+import inspect
+from functools import partial, wraps
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    ParamSpec,
+    Protocol,
+    TypedDict,
+    TypeVar,
+    Unpack,
+    overload,
+)
+
+from rota.sched.base.arguments import check_flags, quoted
+from rota.sched.base.errors import UsageError
+from rota.sched.base.ids import check_name
+from rota.sched.base.urls import check_url
+from rota.sched.base.weights import check_weights
+from rota.sched.handlers import copied_calls
+from rota.sched.handlers.callables import declared
+from rota.sched.handlers.discovery import import_package, qualified_name
+from rota.sched.handlers.handler import Handler, HandlerOptions
+from rota.sched.handlers.hooks import Hook, submit_hook
+from rota.sched.model.policy import Retry, positive
+from rota.sched.model.request import Submission, new_job
+from rota.sched.timing.schedule import Schedule
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+    from typing import Self
+
+    from rota.sched.client.client import AsyncClient, Client
+    from rota.sched.handlers.context import Context
+    from rota.sched.model.job import Call, OnConflict
+    from rota.sched.model.policy import Duration
+
+    SubmitHook = Callable[[Call], Mapping[str, Any] | None]
+
+P = ParamSpec("P")
+R = TypeVar("R")
+RunHook = TypeVar("RunHook", bound="Callable[[Context], Iterator[None] | AsyncIterator[None]]")
+SubmitHookT = TypeVar("SubmitHookT", bound="SubmitHook")
+WorkerHook = TypeVar("WorkerHook", bound="Callable[[], Iterator[None] | AsyncIterator[None]]")
+
+
+class _Decorator(Protocol):
+    """The decorator that `@app.handler(...)` returns."""
+
+    @overload
+    def __call__(self, function: Callable[Concatenate[Context, P], R], /) -> Handler[P, R]: ...
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> Handler[P, R]: ...
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """The options of `App.schedule`, which documents them."""
+
+    key: str | None
+    queue: str | None
+    tenant: str | None
+    retry: Retry | Mapping[str, Any] | None
+    timeout: Duration | None
+    expires: Duration | None
+    on_conflict: OnConflict | None
+
+
+class NamedSchedule(Submission):
+    """A schedule that an app declares. Its `name` is not one of its `options`."""
+
+    name: str = ""
+
+    def __init__(self, call: Call, when: Schedule, name: str, **options: Any) -> None:
+        super().__init__(call, when, **options)
+        self.name = name
+
+    @property
+    def expect(self) -> float | None:  # type: ignore[override]
+        """The longest time without a successful run, in seconds."""
+        return positive(self.options.get("expect"), "expect")
+
+
+def _own_name(schedule: Callable[P, None]) -> Callable[P, None]:
+    """Lets `App.schedule` take the options of a submit, which can have `name=None` in addition to the schedule's own name."""
+
+    @wraps(schedule)
+    def declare(*args: P.args, **kwargs: P.kwargs) -> None:
+        second_name = kwargs.pop("name", None) if len(args) > 1 else None
+        if second_name or kwargs.get("key"):
+            name = args[1] if len(args) > 1 else kwargs.get("name")
+            raise UsageError(f"schedule {name!r}: leave out name and key, because its own name identifies it")
+        schedule(*args, **kwargs)
+
+    return declare
+
+
+class App:
+    """A set of handlers. A worker serves one app or several: `rota worker billing:app`.
+
+        app = App("billing")
+
+        @app.handler(queue="mail", retry=Retry(attempts=8), timeout="60s")
+        def send_invoice(ctx: Context, invoice_id: int) -> None: ...
+
+    Args:
+        name: the app's name, which is also the default queue of its handlers.
+        store: the URL of the store for `call.submit()` and `client`, or a function that returns it. Default: ROTA_STORE.
+        qualified: put the module into the default name of each handler, so that two modules can have functions of the same name.
+            `shop.mail.send` is then the handler `shop-mail-send`.
+        inherit_tenant: let child jobs inherit the tenant of the run that submits them. An explicit `tenant`, even None, overrides this.
+        weights: each queue's share of the starts in a busy worker, from 1 to 1000, such as `{"urgent": 8}`. Other queues have the
+            weight 1. `rota worker --queue urgent:4` overrides a weight.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        store: str | Callable[[], str] | None = None,
+        qualified: bool = False,
+        inherit_tenant: bool = False,
+        weights: Mapping[str, int] | None = None,
+    ) -> None:
+        check_flags(qualified=qualified, inherit_tenant=inherit_tenant)
+        self.name = check_name(name, "app name")
+        self.store = store if store is None or callable(store) else check_url(store, name)
+        self.qualified, self.inherit_tenant = qualified, inherit_tenant
+        self.weights = {} if weights is None else check_weights(weights)
+        self._token = copied_calls.register(self)
+        self.dead_handler: Handler[..., Any] | None = None
+        self.submit_hooks: list[SubmitHook] = []
+        self._packages: list[tuple[str, tuple[str, ...] | None]] = []
+        self.handlers: dict[str, Handler[..., Any]] = {}
+        self.schedules: dict[str, NamedSchedule] = {}
+        self.run_hooks: list[Hook] = []
+        self.worker_hooks: list[Hook] = []
+
+    def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]:
+        handler, own = self.handlers.get(call.handler), bool(self.store or self.submit_hooks)
+        module = handler and getattr(handler.function, "__module__", None)
+        return copied_calls.restored, (self._token, self.name, module, (call.handler, call.args, call.queue), own)
+
+    def __repr__(self) -> str:
+        return f"<App {self.name}: {len(self.handlers)} handlers>"
+
+    @property
+    def apps(self) -> Sequence[App]:
+        """The apps that this one stands for: only itself, unless a worker or a sandbox has joined several."""
+        return (self,)
+
+    @property
+    def client(self) -> Client:
+        """The default client. It connects on first use, and threads and forked processes can share it. You need not close it.
+
+        While a sandbox is open, this is its client. Raises UsageError if neither `store` nor ROTA_STORE is set.
+        """
+        from rota.sched.client import default  # noqa: PLC0415 - a module of handlers does not load the client
+
+        return default.clients_of(self).blocking
+
+    @property
+    def async_client(self) -> AsyncClient:
+        """The asyncio version of `client`. It works in every event loop."""
+        from rota.sched.client import default  # noqa: PLC0415 - as in `client`
+
+        return default.clients_of(self).awaited
+
+    def discover(self, *packages: str, modules: Iterable[str] | None = None) -> None:
+        """Names packages whose modules have handlers, hooks or schedules of this app.
+
+            app.discover("shop", modules=["jobs"])
+
+        Rota imports them when a worker, a command or a sandbox loads the app. So a program that only submits does not import them,
+        and they can import the app. Rota leaves out `__main__`, tests and migrations.
+
+        Args:
+            packages: the dotted names of the packages.
+            modules: import only modules and packages of these names, at any depth. Default: all.
+        """
+        if not packages or not all(isinstance(each, str) and each[:1].isidentifier() for each in packages):
+            raise UsageError(f'discover: the packages are {quoted(packages)}: give their names, as in discover("shop")')
+        chosen = None if modules is None else (modules,) if isinstance(modules, str) else tuple(modules)
+        self._packages += [(package, chosen) for package in packages]
+
+    def load(self) -> Self:
+        """Imports the modules that `discover` has named, and returns the app. An error in one of them is raised here."""
+        for package, modules in self._packages:  # a module may name more
+            import_package(package, modules)
+        return self
+
+    @overload
+    def handler(self, function: Callable[Concatenate[Context, P], R], /) -> Handler[P, R]: ...
+    @overload
+    def handler(self, function: Callable[P, R], /) -> Handler[P, R]: ...
+    @overload
+    def handler(self, /, **options: Unpack[HandlerOptions]) -> _Decorator: ...
+    def handler(self, function: Callable[..., Any] | None = None, /, **options: Unpack[HandlerOptions]) -> Any:
+        """Registers a function as a handler. Use it as a decorator, with options or without.
+
+        If the first parameter of the function is named `ctx` or annotated as `Context`, it receives the run's context. The other
+        parameters are the job's arguments, which are passed by name. An argument is a JSON value, or has the type of its annotation:
+        UUID, datetime, date, time, timedelta, Decimal, an Enum, a dataclass, TypedDict, NamedTuple or pydantic model, also inside
+        list, dict, tuple, Optional and Union. Rota stores JSON, and the handler receives the annotated types.
+
+        Args:
+            function: the function, sync or async. It can be decorated, a partial, a bound method or a callable object.
+            name: the handler's name. Default: the name of the function or of the object's class, with its module if the app is `qualified`.
+            queue: the queue of its jobs. Default: the app's name.
+            retry: the retry policy for failed attempts. Default: `Retry()`.
+            timeout: the time limit of each attempt, in seconds, as a timedelta, or as text such as "5m". An async handler is
+                cancelled at its time limit. A sync handler has to check `ctx.cancelled` or `ctx.deadline`.
+            isolate: "process" runs each attempt in a separate process, which is killed at the time limit even if it hangs.
+            limit: how many runs may be active or start at a time. Handlers can share a `Limit`.
+            on_dead: a handler of this app that takes a `DeadRun`. It gets one job for each run that fails for good.
+
+        Raises:
+            UsageError: the app already has a handler of this name, or the function has parameters that cannot be passed by name or
+                as JSON.
+        """
+        if function is None:
+            return partial(self.handler, **options)
+        if self.qualified and options.get("name") is None and callable(function):
+            options["name"] = qualified_name(function)
+        handler: Handler[..., Any] = Handler(function, self.name, **options)
+        if other := self.handlers.get(handler.name):
+            where, here = (getattr(each, "__module__", None) for each in (other, handler))
+            more = "" if where == here else f", or use App(qualified=True). The other one is in module {where}"
+            raise UsageError(
+                f"app {self.name} already has a handler {handler.name!r}: give this one another name={more}"
+            )
+        if handler.on_dead is not None:
+            self._check_on_dead(handler.on_dead)
+        handler.app, handler.hooks = self, self.run_hooks
+        self.handlers[handler.name] = handler
+        self._check_async_hooks()
+        return handler
+
+    def on_dead(self, function: Callable[P, R]) -> Handler[..., R]:
+        """Registers the handler that gets one job for each dead run whose own handler has no `on_dead`, or is unknown.
+
+            @app.on_dead
+            def alert(dead: DeadRun) -> None:
+                log.error("%s is dead: %s", dead.run, dead.reason)
+
+        If this job dies, or a job that it submits, Rota stores no further one.
+
+        Args:
+            function: a function that takes a `DeadRun`, or such a handler of this app.
+
+        Raises:
+            UsageError: the function has other parameters, or the app already has such a handler.
+        """
+        if self.dead_handler is not None:
+            raise UsageError(
+                f"app {self.name} already has an on_dead, {self.dead_handler.name}: call this one from there"
+            )
+        handler: Handler[..., R] = function if isinstance(function, Handler) else self.handler(function)
+        self._check_on_dead(handler)
+        self.dead_handler = handler
+        return handler
+
+    def _check_on_dead(self, handler: object) -> None:
+        if not isinstance(handler, Handler) or handler.app is not self:
+            raise UsageError(
+                f"on_dead is {quoted(handler)}: give a handler of app {self.name}, with @app.handler above it"
+            )
+        handler._as_on_dead()  # noqa: SLF001 - no part of the public interface
+
+    def on_submit(self, function: SubmitHookT) -> SubmitHookT:
+        """Registers a hook that carries context from the submitting code to the run, which finds it in `ctx.meta`.
+
+            @app.on_submit
+            def carry(call: Call) -> dict[str, str]:
+                return {"request_id": request_id.get()}
+
+        Rota calls it in the caller's thread or task, for each job of this app's handlers that runs once. If it raises an exception,
+        the submit raises that, and stores nothing.
+
+        Args:
+            function: a plain function that receives the call. It returns a dict of JSON values, or None.
+
+        Raises:
+            UsageError: the function is async or a generator, or does not take the call.
+        """
+        self.submit_hooks.append(submit_hook(function))
+        return function
+
+    def around_run(self, function: RunHook) -> RunHook:
+        """Registers a hook around each attempt of a run. The handler runs at the `yield`.
+
+            @app.around_run
+            def measure(ctx: Context):
+                began = time.monotonic()
+                yield
+                log.info("%s took %.3f s", ctx.handler, time.monotonic() - began)
+
+        The first hook of an app is the outermost. All of them run in the thread of the handler. An exception of the handler is
+        raised at the `yield`. If the hook catches it, Rota raises it again. An exception of a hook counts as an exception of
+        the handler.
+
+        Args:
+            function: a generator function, which receives the context. It can be async if all handlers of the app are.
+
+        Raises:
+            UsageError: the function is not a generator function, or it is async and the app has a sync handler.
+        """
+        self.run_hooks.append(Hook(function, "around_run", "ctx"))
+        self._check_async_hooks()
+        return function
+
+    def around_worker(self, function: WorkerHook) -> WorkerHook:
+        """Registers a hook around the worker. The worker runs at the `yield`.
+
+            @app.around_worker
+            def database():
+                pool.open()
+                yield
+                pool.close()
+
+        Each process of an isolated handler enters and leaves the hook as well. If the hook raises an exception at its start, the
+        worker does not start.
+
+        Args:
+            function: a generator function without parameters, sync or async. It runs in the event loop of the worker.
+
+        Raises:
+            UsageError: the function is not a generator function.
+        """
+        self.worker_hooks.append(Hook(function, "around_worker"))
+        return function
+
+    def _check_async_hooks(self) -> None:
+        hook = next((each.name for each in self.run_hooks if each.is_async), None)
+        for handler in self.handlers.values() if hook else ():
+            # The hook needs the event loop, so a plain decorator above `async def` has to run there, too.
+            handler.is_async = handler.is_async or inspect.iscoroutinefunction(declared(handler.function))
+            if not handler.is_async:
+                raise UsageError(
+                    f"hook {hook} is async and cannot run around handler {handler.name}, which is not: "
+                    "write the hook with `def`"
+                )
+
+    @_own_name
+    def schedule(
+        self, name: str, call: Call, when: Schedule, expect: Duration | None = None, **options: Unpack[ScheduleOptions]
+    ) -> None:
+        """Declares a schedule. `rota apply` stores it, and `rota dev` does so whenever your code changes.
+
+            app.schedule("nightly-refresh", refresh.call(), cron("0 2 * * *", tz="Europe/Paris"), expect="26h")
+
+        Args:
+            name: the name of the schedule, which is unique among all apps.
+            call: the handler and its arguments, from `handler.call(...)`.
+            when: the schedule, from `cron` or `every`.
+            expect: the longest time that the schedule may be without a successful run, such as "26h".
+            options: `queue`, `tenant`, `retry`, `timeout` and `expires`, as for `Client.submit`.
+
+        Raises:
+            UsageError: the app already has a schedule of this name, or an argument is invalid.
+        """
+        if not isinstance(when, Schedule):
+            raise UsageError(f"schedule {name!r}: when is {quoted(when)}: give cron(...) or every(...)")
+        if check_name(name, "name") in self.schedules:
+            raise UsageError(f"app {self.name} already has a schedule {name!r}: give this one another name")
+        every_option: Any = options if expect is None else {**options, "expect": expect}
+        new_job(call, when, name=name, **every_option)  # checks everything
+        self.schedules[name] = NamedSchedule(call, when, name, **every_option)

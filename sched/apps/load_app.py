@@ -1,0 +1,71 @@
+"""Finds the app that `module:attribute` names."""
+
+from __future__ import annotations
+
+import importlib
+import sys
+import traceback
+from typing import (
+    TYPE_CHECKING,
+)
+
+from rota.sched.apps.app import App
+from rota.sched.apps.several_apps import together
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from types import ModuleType
+
+
+def load_app(reference: str) -> App:
+    """Imports the module in `module:attribute` and returns its App. The current directory is on the import path.
+
+    Commas separate several apps. Raises UsageError if a module cannot be imported or has no such App. Its own error is the cause.
+    """
+    return together([_load(each.strip()) for each in reference.split(",")])
+
+
+def _load(reference: str) -> App:
+    app = find_app(reference)
+    try:
+        return app.load()
+    except UsageError:
+        raise
+    except Exception as error:
+        raise _failed(reference, "importing the modules of its `discover`", error) from error
+
+
+def find_app(reference: str) -> App:
+    """Like `load_app` for one app, but imports only the module that the reference names."""
+    module_name, mark, attribute = reference.partition(":")
+    if not (module_name and mark and attribute) or module_name.startswith("."):
+        raise UsageError(
+            f"app {quoted(reference)}: write MODULE:ATTRIBUTE, for example billing:app (--app or ROTA_APP)"
+        )
+    module = _import(module_name, reference)
+    app = getattr(module, attribute, None)
+    if isinstance(app, App):
+        return app
+    found = f"has a {type(app).__name__} there" if hasattr(module, attribute) else "has no such attribute"
+    apps = [name for name, value in vars(module).items() if isinstance(value, App)]
+    remedy = f"did you mean {module_name}:{apps[0]}?" if apps else f"put {attribute} = App({module_name!r}) there"
+    raise UsageError(f"app {quoted(reference)}: module {module_name} {found}, not a rota.App: {remedy}")
+
+
+def _import(name: str, reference: str) -> ModuleType:
+    if "" not in sys.path:
+        sys.path.insert(0, "")
+    try:
+        return importlib.import_module(name)
+    except Exception as error:
+        if isinstance(error, ModuleNotFoundError) and error.name and f"{name}.".startswith(f"{error.name}."):
+            remedy = "check the name, the current directory and PYTHONPATH"
+            raise UsageError(f"app {quoted(reference)}: there is no module {error.name!r}: {remedy}") from None
+        raise _failed(reference, f"importing module {name}", error) from error
+
+
+def _failed(reference: str, what: str, error: Exception) -> UsageError:
+    last = traceback.extract_tb(error.__traceback__)[-1]
+    why = f"{type(error).__name__}: {error} ({last.filename}, line {last.lineno})"
+    return UsageError(f"app {quoted(reference)}: {what} failed with {why}")

@@ -1,0 +1,67 @@
+"""Lets one worker, or one sandbox, serve several apps. Each keeps its own name, queues, hooks and schedules."""
+
+from __future__ import annotations
+
+from itertools import combinations
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.apps.app import App
+from rota.sched.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rota.sched.handlers.handler import Handler
+
+
+class _Together(App):
+    """The handlers, worker hooks and weights of several apps, under the name of the first."""
+
+    def __init__(self, apps: Sequence[App]) -> None:
+        super().__init__(apps[0].name, store=apps[0].store)
+        self._apps = apps
+        self.worker_hooks = [hook for app in apps for hook in app.worker_hooks]
+        for app in reversed(apps):
+            self.handlers |= app.handlers
+            self.weights |= app.weights
+
+    @property
+    def apps(self) -> Sequence[App]:
+        return self._apps
+
+
+def together(apps: Iterable[App]) -> App:
+    """One app in the place of several that are loaded. Raises UsageError if a job could belong to two of them."""
+    found = list(dict.fromkeys(each for app in apps for each in app.apps))
+    for one, other in combinations(found, 2):
+        if why := clash(one, other):
+            raise UsageError(f"{why}, or give each app a worker of its own")
+    return found[0] if len(found) == 1 else _Together(found)
+
+
+def queues_of(app: App) -> set[str]:
+    """The queues that an app declares."""
+    return {name for each in app.apps for name in (each.name, *(one.queue for one in each.handlers.values()))}
+
+
+def clash(one: App, other: App) -> str | None:
+    """Why one worker cannot serve both apps, with the remedy. A job names only its handler and its queue."""
+    if one.name == other.name:
+        return f"two apps have the name {one.name}: rename one"
+    names, queues = one.handlers.keys() & other.handlers.keys(), queues_of(one) & queues_of(other)
+    if names and queues:
+        both = f"apps {one.name} and {other.name} both have a handler {min(names)!r} and the queue {min(queues)}"
+        return f"{both}: use App(qualified=True)"
+    return None
+
+
+def picker(app: App) -> Callable[[Handler[..., Any], str], Handler[..., Any]]:
+    """A function that takes one of the app's handlers and the queue of a run, and returns the handler of that name for that queue."""
+    twins = {
+        (name, queue): handler
+        for each in app.apps
+        for name, handler in each.handlers.items()
+        if handler is not app.handlers[name]
+        for queue in queues_of(each)
+    }
+    return lambda handler, queue: twins.get((handler.name, queue), handler) if twins else handler

@@ -1,0 +1,140 @@
+"""Each fact that the upgrade from 0.3.0 moves. That release runs `moved_facts.py STEP URL`, and this one calls `check`."""
+
+import json
+import sys
+from contextlib import suppress
+
+from rota import App, Client, Limit, RotaError, after, every
+from rota.sched.base.ids import RunKey
+from rota.sched.model.attempts import End
+from rota.sched.model.limits import PauseLimit
+from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.workers.simulated import SimulatedWorker
+
+app = App("kept")
+FIRST, SECOND = "2010-01-01T00:00:00Z", "2019-12-30T00:00:00Z"
+
+
+@app.handler
+def work(tag: str) -> None: ...
+
+
+@app.handler(limit=Limit("one", running=1))
+def limited(tag: str) -> None: ...
+
+
+app.schedule("declared", work.call("declared"), every("30d"))
+
+
+class Members:
+    def __init__(self, client):
+        self.client, self.scheduler, self.worker = client, SimulatedScheduler(client), SimulatedWorker(client, app)
+
+    def begin(self):
+        """Begins all runs that can, and returns them by their tags."""
+        messages = [*self.scheduler.claim(), *self.scheduler.claim()]
+        refs = [(RunKey(each.job_id, each.scheduled_for), each.dispatch) for each in messages]
+        begun = self.client.run(self.client.store.begin(self.worker.member, refs)).begun if refs else []
+        return {json.loads(run.args)["tag"]: run for run in begun}
+
+    def end(self, run, kind, **more):
+        assert not self.client.run(self.client.store.settle([End(run.key, run.fence, kind, **more)]))
+
+
+def fill(client):
+    client.store.migrate()
+    members, ids = Members(client), {}
+    client.run(client.store.beat(members.worker.member, {"trends": {"app": "kept", "handlers": "packed"}}))
+    client.apply(app)
+    client.pause("declared", reason="not yet")
+    client.cancel("declared")
+    ids["former"] = client.submit(work.call("former"), every("30d"), name="former").id
+    client.cancel("former")
+    for tag in ("dead", "ended", "waiting"):
+        ids[tag] = client.submit(work.call(tag), every("3650d", start=FIRST), name=tag).id
+    for tag in ("dead", "ended"):
+        client.backfill(tag, FIRST, FIRST, unknown=True)
+    ids["replaced"] = client.submit(work.call("replaced"), key="document", on_conflict="replace").id
+    ids["paused"] = client.submit(limited.call("paused")).id
+
+    runs = members.begin()
+    dead = runs["dead"]
+    client.run(client.store.commit_checkpoint(End(dead.key, dead.fence, "checkpoint", result='{"page": "Łódź"}')))
+    members.end(dead, "dead", reason="halfway", error='{"attempt": 1, "type": "OSError", "message": "no"}')
+    members.end(runs["ended"], "succeeded")
+    client.submit(work.call("second"), key="document", on_conflict="replace")
+    client.run(client.store.limits(PauseLimit("one", 3600.0)))
+    members.end(runs["paused"], "retry", redispatch=True)
+    assert members.begin() == {}
+    client.pause(ids["paused"], by="ann", reason="wait")
+    client.backfill("waiting", FIRST, FIRST, unknown=True)
+    return ids
+
+
+def leave(client):
+    for member in client.status().members:
+        client.run(client.store.leave(member["id"]))
+
+
+def refused(client):
+    """The requests that would store a fact in its former place, and have succeeded."""
+    (paused,) = client.runs(handler="limited")
+    requests = {
+        "join": lambda: SimulatedScheduler(client),
+        "apply": lambda: client.apply(app),
+        "cancel a name": lambda: client.cancel("ended"),
+        "backfill": lambda: client.backfill("ended", SECOND, SECOND, unknown=True),
+        "redrive": lambda: client.redrive("dead"),
+        "resume": lambda: client.resume(paused["job_id"]),
+    }
+    done = []
+    for name, request in requests.items():
+        with suppress(RotaError):
+            request()
+            done.append(name)
+    return done
+
+
+def submit(client):
+    client.submit(work.call("later"), every("30d"), name="later")
+    client.submit_many([(work.call("later"), after("1d"))] * 2)
+    return client.submit(work.call("later"), after("1d"), key="later", on_conflict="keep").id
+
+
+def everything(client):
+    return [list(rows) for rows in (client.jobs(), client.runs(), client.dead(), client.runs(history=True))]
+
+
+def check(client, ids):
+    assert client.get("former").id == ids["former"]
+    assert client.run(client.store.trends("handlers", 3600))[1] == [{"app": "kept", "handlers": "packed"}]
+    client.apply(app)
+    assert client.get("declared").job["paused_reason"] == "not yet"
+
+    backfilled = [
+        *client.runs(backfilled=True),
+        *client.dead(backfilled=True),
+        *client.runs(history=True, backfilled=True),
+    ]
+    errors = {run["args"]["tag"]: run["errors"] and [each["type"] for each in run["errors"]] for run in backfilled}
+    assert errors == {"waiting": None, "dead": ["OSError"], "ended": None}
+    (paused,) = client.get(ids["paused"]).runs
+    assert (paused["paused_by"], paused["paused_reason"], paused["errors"]) == ("ann", "wait", None)
+
+    third = client.submit(work.call("third"), key="document", on_conflict="replace")
+    assert client.get(third.id).job["policy"] == {"after": ids["replaced"]}
+    client.redrive("dead")
+    client.resume(ids["paused"])
+    client.run(client.store.limits(PauseLimit("one", 0.0)))
+    client.submit(limited.call("beyond the limit"))
+    members = Members(client)
+    members.scheduler.sweep()
+    runs = members.begin() | members.begin()
+    assert runs.keys() == {"dead", "waiting", "paused", "third"}
+    assert json.loads(runs["dead"].checkpoint) == {"page": "Łódź"}
+    assert client.get(ids["replaced"]).state == "cancelled"
+
+
+if __name__ == "__main__":
+    with Client.open(sys.argv[2]) as opened:
+        print(json.dumps(globals()[sys.argv[1]](opened)))

@@ -1,0 +1,463 @@
+"""Jobs that wait for jobs. Some tests name the report of the same fault in another scheduler."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from rota.sched.base.errors import Conflict, NotFound, Refused, ResultLost, RunFailed
+from rota.sched.base.ids import new_job_id
+from rota.sched.client.client import Client
+from rota.sched.client.plans import all_or_none
+from rota.sched.model.access import Right
+from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.job import Call
+from rota.sched.model.needs import Edge
+from rota.sched.model.request import Submission, new_job
+from rota.sched.store.common import waiters
+from rota.sched.store.common.submit_needs import submit_jobs
+from rota.sched.store.transaction import transaction
+from rota.sched.timing.schedule import Once, after, every
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rota.sched.model.attempts import Begun
+    from rota.sched.model.job import JobRef, NewJob
+    from rota.sched.store.conformance.testbed import House
+
+_DAY = 86_400.0
+
+
+def _call(name: str, **args: Any) -> Call:
+    return Call(name, args, "mail")
+
+
+@dataclass
+class Batches:
+    """A store with a client, a scheduler and a worker. `running` has the runs that have begun, by handler."""
+
+    __test__ = False
+    house: House
+    client: Client
+
+    def __post_init__(self) -> None:
+        self.scheduler, self.worker = self.house.join(), self.house.join("worker")
+        self.running: dict[str, Begun] = {}
+        self.store: Any = self.house.store
+
+    def submit(self, *needs: Any, **options: Any) -> str:
+        """Submits the job `last`. A name stands for a call."""
+        members = [_call(each) if isinstance(each, str) and len(each) == 1 else each for each in needs]
+        return self.client.submit(_call("last"), needs=members, **options).id
+
+    def sweep(self) -> None:
+        if ended := [edge for edge in self.house.run(waiters.sweep(self.store, waiters.START)) if edge.ended]:
+            self.house.run(waiters.settle(self.store, ended))
+
+    def start(self) -> list[str]:
+        """Sweeps, and begins all that is due. Returns the handlers."""
+        self.sweep()
+        due = self.house.claim(self.scheduler)
+        begun = self.house.begin(self.worker, *due) if due else []
+        self.running |= {run.handler: run for run in begun}
+        return sorted(run.handler for run in begun)
+
+    def end(self, names: str, kind: Any = "succeeded", **more: Any) -> None:
+        for name in names.split():
+            run = self.running[name]
+            self.house.run(self.store.settle([End(run.key, run.fence, kind, **more)]))
+
+    def id_of(self, name: str) -> str:
+        return self.running[name].key.job_id
+
+    def add(self, by: str, name: str, **options: Any) -> None:
+        self.keep(new_job(_call(name), Once(), **options)._replace(joins=self.id_of(by)))
+
+    def keep(self, job: NewJob, *, repeated: bool = False) -> JobRef:
+        return self.house.run(all_or_none(submit_jobs(self.store, [job], repeated=repeated)))[0]
+
+    def states(self, job: str) -> list[str]:
+        return [member.state for member in self.client.members(job)]
+
+    def reason(self, job: str) -> str:
+        (row,) = self.house.shown(job).history
+        assert (row["outcome"], row["due_at"]) == ("cancelled", row["scheduled_for"])
+        return str(row["reason"])
+
+
+@pytest.fixture
+def batches(house: House) -> Iterator[Batches]:
+    if not getattr(house.store, "keeps_needs", False):
+        pytest.skip("the store has no needs")
+    with closing(Client(house.store, "ann")) as client:
+        yield Batches(house, client)
+
+
+def test_the_last_step_starts_once_and_only_after_all_members(batches: Batches) -> None:
+    """sidekiq-batch#69, good_job#832, solid_queue#142: callbacks fire early, twice or never."""
+    last = batches.submit("a", "b", "c", retry={"attempts": 2})
+    assert batches.start() == ["a", "b", "c"]
+    batches.end("c a", result='{"city": "Łódź", "n": 12345678901234567890}')
+    assert batches.start() == []
+    assert batches.states(last) == ["succeeded", "running", "succeeded"]
+    batches.end("b")
+    seen = batches.house.run(waiters.sweep(batches.store, waiters.START))
+    assert batches.start() == ["last"]
+    assert not batches.house.run(waiters.settle(batches.store, seen)).released  # a second scheduler is late
+    assert batches.start() == []
+    assert batches.house.shown(last).runs[0]["policy"] == {"retry": {"attempts": 2}}
+    result = {"city": "Łódź", "n": 12345678901234567890}
+    assert [member.result for member in batches.client.members(last)] == [result, None, result]
+
+
+def test_a_member_that_ends_twice_counts_once(batches: Batches) -> None:
+    """sidekiq#4361: the counter of a batch drifts after a repeated job."""
+    batches.submit("a", "b")
+    batches.start()
+    batches.end("a", "release", redispatch=True)
+    assert batches.start() == ["a"]
+    for _ in range(3):
+        batches.end("a")
+        assert batches.start() == []
+    batches.end("b")
+    assert batches.start() == ["last"]
+
+
+def test_a_dead_member_keeps_the_job_waiting_and_explain_names_the_redrive(batches: Batches) -> None:
+    """bullmq#3362, celery#9674: a parent hangs in silence."""
+    last = batches.submit("a", "b", "c")
+    batches.start()
+    batches.end("a", "dead", reason="it failed")
+    batches.end("b")
+    assert batches.start() == []
+    first, second = batches.client.explain(last)
+    assert first[1:] == ("It waits for 2 of 3 jobs; one is dead.", f"rota redrive {batches.id_of('a')}")
+    assert second.text.startswith(f"It needs job {batches.id_of('c')[:18]}: ")
+    assert [(each.job_id, each.reason) for each in batches.client.members(last, state="dead")] == [
+        (batches.id_of("a"), "it failed")
+    ]
+    batches.end("c")
+    assert batches.start() == []
+    batches.client.redrive(batches.id_of("a"))
+    assert batches.start() == ["a"]
+    batches.end("a")
+    assert batches.start() == ["last"]
+
+
+@pytest.mark.parametrize("how", ["cancelled", "discarded", "expired"])
+def test_a_member_without_success_cancels_the_chain_even_behind_a_stuck_one(batches: Batches, how: str) -> None:
+    """oban#949: a cancelled member is missed."""
+    member = batches.client.submit(_call("b"), expires=60).id
+    chain = [batches.submit(Submission(_call("a"), after(30 * _DAY)), member)]
+    while len(chain) < 3:
+        chain.append(batches.submit(chain[-1]))
+    if how == "cancelled":
+        batches.client.cancel(member, reason="over")
+    elif how == "expired":
+        due = batches.house.claim(batches.scheduler)
+        batches.house.bed.pass_time(100)
+        assert batches.house.begins(batches.worker, *due).expired == 1
+    else:
+        batches.start()
+        batches.end("b", "dead")
+        batches.client.discard(member, reason="over")
+    for _ in chain:
+        assert batches.start() == []
+    why = batches.reason(chain[0])
+    assert (
+        why
+        == f"it needs job {member}, which {'has' if how == 'expired' else 'was'} {batches.house.shown(member).history[0]['reason']}"
+    )
+    assert batches.reason(chain[2]) == f"it needs job {chain[1]}, which cannot run, because {why}"
+
+
+def test_regardless_runs_the_job_after_any_outcome_but_waits_for_a_redriven_member(batches: Batches) -> None:
+    last = batches.submit("a", "b", "c", "d", regardless=True)
+    batches.start()
+    batches.end("a b", "dead", reason="it failed")
+    batches.end("c", "cancelled", reason="not needed")
+    assert batches.start() == []
+    batches.client.redrive(batches.id_of("b"))
+    batches.end("d")
+    assert batches.start() == ["b"]
+    batches.end("b", result="7")
+    assert batches.start() == ["last"]
+    a, b, c, d = batches.client.members(last)
+    assert (a.state, a.reason, b.result, c.state, d.succeeded) == ("dead", "it failed", 7, "cancelled", True)
+    with pytest.raises(RunFailed, match="not needed"):
+        _ = c.result
+
+
+def test_a_redriven_member_is_shown_and_cancelled_although_its_death_was_noted(batches: Batches) -> None:
+    last = batches.submit("a", "b", "c", regardless=True)
+    batches.start()
+    batches.end("a b", "dead", reason="it failed")
+    assert batches.start() == []
+    batches.client.redrive(batches.id_of("a"))
+    batches.client.redrive(batches.id_of("b"))
+    assert batches.start() == ["a", "b"]
+    batches.end("b", result="7")
+    a, b, _ = batches.client.members(last)
+    assert (a.state, a.reason, b.result) == ("running", None, 7)
+    assert batches.client.explain(last)[0].text == "It waits for 2 of 3 jobs."
+    assert batches.id_of("a") in batches.client.cancel(last, members=True, running=True).targets
+
+
+def test_the_last_step_reads_a_death_even_if_a_redrive_follows_its_start(batches: Batches) -> None:
+    last = batches.submit("a", regardless=True)
+    batches.start()
+    batches.end("a", "dead", reason="it failed")
+    assert batches.start() == ["last"]
+    batches.client.redrive(batches.id_of("a"))
+    assert [(each.state, each.reason) for each in batches.client.members(last)] == [("dead", "it failed")]
+
+
+def test_the_job_waits_for_the_end_of_a_handler_that_goes_on_after_its_commit(batches: Batches) -> None:
+    last = batches.submit("a", "b")
+    batches.start()
+    batches.end("a b", goes_on=True)
+    batches.end("a", "completed")
+    assert batches.start() == []
+    batches.house.lose(batches.scheduler, batches.worker)
+    batches.worker = batches.house.join("worker")
+    assert batches.start() == ["last"]
+    assert [(each.state, each.reason) for each in batches.client.members(last)] == [("succeeded", None)] * 2
+
+
+def test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies(batches: Batches) -> None:
+    last = batches.submit("a", "b")
+    batches.start()
+    batches.end("a b", result=NO_RESULT)
+    assert batches.start() == []
+    batches.end("a", "completed", result="7")
+    assert batches.start() == []
+    batches.house.lose(batches.scheduler, batches.worker)
+    batches.worker = batches.house.join("worker")
+    assert batches.start() == ["last"]
+    a, b = batches.client.members(last)
+    assert a.result == 7
+    with pytest.raises(ResultLost):
+        _ = b.result
+
+
+def test_outcomes_and_results_outlast_the_history_and_go_with_that_of_the_job(batches: Batches) -> None:
+    last = batches.submit("a", "b")
+    batches.start()
+    batches.end("a", "dead")
+    batches.end("b", result="7")
+    for _ in range(2):
+        batches.house.bed.pass_time(3 * _DAY)
+        batches.house.keep_house(_DAY)
+    assert batches.house.shown(batches.id_of("b")).history == []
+    batches.client.redrive(batches.id_of("a"))
+    assert batches.start() == ["a"]
+    batches.end("a")
+    assert batches.start() == ["last"]
+    assert [member.result for member in batches.client.members(last)] == [None, 7]
+    batches.end("last")
+    batches.house.bed.pass_time(3 * _DAY)
+    batches.house.keep_house(_DAY)
+    batches.house.bed.pass_time(2 * _DAY)
+    batches.house.keep_house(_DAY)
+    assert batches.house.run(transaction()(batches.store.with_edges)([last])) == set()
+
+
+def test_a_member_of_which_nothing_is_known_is_no_success(batches: Batches) -> None:
+    last = batches.submit("a")
+    batches.house.run(transaction()(batches.store.add_edges)([Edge(last, 1, new_job_id(), regardless=False)]))
+    batches.sweep()
+    assert "whose outcome is unknown" in batches.reason(last)
+
+
+def test_a_member_adds_members_to_each_job_that_needs_it(batches: Batches) -> None:
+    first = batches.submit("a")
+    batches.start()
+    second = batches.client.submit(_call("other"), needs=[batches.id_of("a")]).id
+    for _ in range(2):
+        batches.add("a", "b", key="b")
+    batches.add("a", "c", needs=[_call("d")])
+    batches.end("a")
+    assert batches.start() == ["b", "d"]
+    batches.end("b d")
+    assert batches.start() == ["c"]
+    batches.end("c")
+    assert batches.start() == ["last", "other"]
+    assert batches.states(first) == batches.states(second) == ["succeeded"] * 3
+    with pytest.raises(Refused, match="no job needs"):
+        batches.add("last", "e")
+
+
+def test_stored_members_may_have_ended_and_one_submission_is_one_job(batches: Batches) -> None:
+    done = batches.client.submit(_call("a"), key="a")
+    batches.start()
+    batches.end("a")
+    shared = Submission(_call("b"), needs=[done])
+    sides = [Submission(_call(name), needs=[shared]) for name in "cd"]
+    last = batches.submit(*sides, Submission(_call("a"), key="a"), "key:a", done.id[:18])
+    for step in (["b"], ["c", "d"], ["last"]):
+        assert batches.start() == step
+        batches.end(" ".join(step))
+    assert batches.states(last) == ["succeeded"] * 3
+
+
+def test_a_repeated_submit_stores_no_member_again(batches: Batches) -> None:
+    last = batches.submit("a", "b", key="batch")
+    assert batches.submit("a", "b", key="batch") == last
+    with pytest.raises(Conflict):
+        batches.submit("a", "c", key="batch")
+    job = new_job(_call("other"), Once(), needs=[_call("c")])
+    batches.keep(job)
+    for step in (["a", "b", "c"], ["last", "other"], []):
+        assert batches.keep(job, repeated=True).id == job.id  # its answer was lost
+        assert batches.start() == step
+        batches.end(" ".join(step))
+
+
+def test_an_unknown_job_a_schedule_and_a_cycle_are_refused_and_nothing_is_stored(batches: Batches) -> None:
+    schedule = batches.client.submit(_call("s"), every("1h"), name="hourly")
+    last = batches.submit("a")
+    later = batches.submit(last)
+    batches.start()
+    before = batches.house.stored()
+    for member in (new_job_id(), "no such key"):
+        with pytest.raises(NotFound, match=member):
+            batches.submit("b", member)
+    for each in (schedule, "hourly"):
+        with pytest.raises(Refused, match="is a schedule"):
+            batches.submit("b", each)
+    with pytest.raises(Refused, match="cycle"):
+        batches.submit("b", Submission(_call("c"), needs=["mine"]), key="mine")
+    with pytest.raises(Refused, match="cycle"):
+        batches.add("a", "b", needs=[later])
+    with pytest.raises(Conflict, match="a call of c"):
+        batches.submit(Submission(_call("b"), key="same"), Submission(_call("c"), key="same"))
+    assert batches.house.stored() == before
+
+
+def test_no_change_makes_a_waiting_job_due_and_its_own_time_counts(batches: Batches) -> None:
+    last = batches.client.submit(_call("last"), after(600), needs=[_call("a")], expires=30).id
+    with pytest.raises(Refused, match="waits for other jobs"):
+        batches.client.update(last, after(0))
+    with pytest.raises(Refused, match="waits for other jobs"):
+        batches.client.trigger(last)
+    batches.client.update(last, queue="other", timeout=5)
+    batches.client.pause(last)
+    batches.client.resume(last)
+    assert batches.start() == ["a"]
+    batches.end("a")
+    assert batches.start() == []
+    assert batches.house.shown(last).needs is None
+    batches.house.bed.pass_time(610)
+    assert batches.start() == ["last"]
+
+
+def test_a_cancel_reaches_the_members_only_on_request(batches: Batches) -> None:
+    inner = Submission(_call("b"), needs=[Submission(_call("c"), after(60))])
+    last = batches.submit("a", inner, Submission(_call("d"), after(60)))
+    batches.start()
+    assert batches.client.cancel(last).job
+    assert len(batches.client.cancel(last, members=True, dry_run=True).targets) == 3
+    assert batches.states(last) == ["running", "scheduled", "scheduled"]
+    done = batches.client.cancel(last, members=True, running=True)
+    assert (len(done.targets), done.asked, batches.house.stored()) == (4, 1, 0)
+    batches.end("a")
+    assert batches.start() == []
+
+
+def test_a_sender_needs_the_rights_for_each_member(batches: Batches) -> None:
+    foreign = batches.client.submit(_call("a")).id
+    batches.house.run(batches.store.access(allow=[Right("bob", "submit", tenant="")]))
+
+    def send(*needs: Any) -> str:
+        return batches.keep(new_job(_call("last"), Once(), submitter="bob", scope="bob/", needs=needs)).id
+
+    with pytest.raises(NotFound):
+        send(foreign)
+    with pytest.raises(Refused, match="a call of b"):
+        send(Submission(_call("b"), tenant="acme"))
+    assert batches.house.stored() == 1
+    assert batches.states(send(send(_call("b")))) == ["scheduled"]
+
+
+@pytest.mark.parametrize("last_end", ["succeeded", "cancelled"])
+def test_the_step_for_large_batches_decides_as_a_look_does(batches: Batches, last_end: str) -> None:
+    last = batches.submit("a", "b", "c", "d")
+    batches.start()
+
+    def advance() -> tuple[int, list[str], list[str]]:
+        done = batches.house.run(waiters.advance(batches.store, last))
+        return done.noted, list(done.released), list(done.cancelled)
+
+    batches.end("a", "dead")
+    batches.end("b", result=NO_RESULT)
+    batches.end("c", result="7")
+    assert advance() == (1, [], [])
+    batches.client.redrive(batches.id_of("a"))
+    batches.start()
+    batches.end("a")
+    batches.end("b", "completed", result="8")
+    assert advance() == (2, [], [])
+    batches.end("d", last_end)
+    assert advance() == ((1, [last], []) if last_end == "succeeded" else (1, [], [last]))
+    assert [member.result for member in list(batches.client.members(last))[:3]] == [None, 8, 7]
+
+
+def test_members_come_in_pages_and_in_their_order(batches: Batches, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiters, "RESULT_PAGE", 2)
+    last = batches.submit(*"edcba")
+    batches.start()
+    for name in "abcde":
+        batches.end(name, result=f'"{name}"')
+    assert "".join(member.result for member in batches.client.members(last)) == "edcba"
+    assert batches.client.get(last).needs["states"] == {"succeeded": 5}  # type: ignore[index]
+
+
+def test_a_cancelled_batch_stops_growing_unless_another_job_needs_the_member(batches: Batches) -> None:
+    first = batches.submit("a")
+    batches.start()
+    second = batches.submit(batches.id_of("a"))
+    batches.client.cancel(first)
+    batches.add("a", "b")
+    batches.client.cancel(second)
+    batches.add("a", "c", needs=[_call("d")])
+    assert batches.start() == ["b"]
+    assert sorted(batches.states(first)) == ["cancelled", "running", "running"]
+
+
+def test_the_last_step_reads_the_success_of_a_member_that_was_redriven_after_its_release(batches: Batches) -> None:
+    last = batches.client.submit(_call("last"), after(600), needs=[_call("a")], regardless=True)
+    batches.start()
+    batches.end("a", "dead", reason="it failed")
+    batches.sweep()
+    batches.client.redrive(batches.id_of("a"))
+    batches.start()
+    batches.end("a", result="7")
+    batches.house.bed.pass_time(610)
+    assert batches.start() == ["last"]
+    assert [member.result for member in batches.client.members(last)] == [7]
+    assert batches.client.get(last).state == "running"
+
+
+def test_the_counts_of_a_large_batch_are_those_of_its_members(batches: Batches) -> None:
+    house, prefix = batches.house, new_job_id()[:24]
+    jobs = [
+        house.job(id=f"{prefix}{n:012x}", handler=f"h{n}", when=after("1h") if n >= 50 else Once()) for n in range(60)
+    ]
+    house.submit(*jobs)
+    last = batches.submit(*(job.id for job in jobs[::2]))  # other jobs lie between its members
+    batches.start()
+    batches.end("h0 h1")
+    batches.sweep()
+    batches.end("h2 h3")
+    batches.end("h4 h5 h6", "dead", reason="no")
+    batches.client.redrive(jobs[6].id)
+    batches.client.pause(jobs[50].id)
+    batches.client.cancel(jobs[52].id)
+    states = {"succeeded": 2, "dead": 1, "waiting": 1, "running": 21, "paused": 1, "cancelled": 1, "scheduled": 3}
+    needs = house.shown(last).needs
+    assert needs is not None
+    assert (needs["states"], needs["dead"]) == (states, [jobs[4].id])
+    assert sorted(batches.states(last)) == sorted(state for state, n in states.items() for _ in range(n))

@@ -1,0 +1,182 @@
+"""The runs that a worker has received, and its attempts of them."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from rota.sched.base.storable import loads, loads_by_name
+from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
+from rota.sched.model.attempts import End
+from rota.sched.model.parent import Parent
+from rota.sched.model.policy import NO_POLICY, Policy
+from rota.sched.model.states import LOSSES_LIMIT
+from rota.workers.attempts.handover import NOTHING, Pending
+
+if TYPE_CHECKING:
+    from contextvars import Context as Variables
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.broker.messages import Delivery
+    from rota.sched.broker.work import Work
+    from rota.sched.handlers.handler import Handler
+    from rota.sched.model.attempts import Begun, EndKind
+    from rota.sched.store.transaction import Transaction
+
+T = TypeVar("T")
+
+
+class Block(Protocol):
+    """An open transaction of a handler. `HandlerTransaction` documents the methods."""
+
+    def run(self, txn: Transaction[T]) -> T: ...
+    def drive(self, txn: Transaction[Any]) -> Any: ...
+    def replace_checkpoint(self, text: str) -> None: ...
+    def check_inside(self) -> None: ...
+
+
+@dataclass(eq=False, slots=True)
+class Bundle:
+    """A delivery with several runs. `open` counts those that still need it."""
+
+    size: int
+    open: int
+
+
+@dataclass(eq=False, slots=True)
+class DeliveredRun:
+    """A run as the broker has delivered it. `delivery` becomes None when the run has ended, or has another message."""
+
+    delivery: Delivery | None
+    work: Work
+    key: RunKey
+    queue: str
+    arrived: float
+    bundle: Bundle | None = None
+
+
+@dataclass(eq=False, slots=True)
+class Attempt:
+    """A run that the store has assigned to this worker, until its end is stored. Times come from the monotonic clock.
+
+    began: when the store assigned the run.
+    started: when the handler was called.
+    took: how long the handler ran, in seconds.
+    stopped: when the coroutine was cancelled.
+    cancelled: a user has requested a cancel.
+    given_up: the thread or coroutine did not end in time. The store rejects its later writes.
+    committing: the handler's transaction has sent its commit.
+    completed: the commit was confirmed, so the run has succeeded.
+    kept: that commit included a result.
+    superseded: the store has rejected a write of the handler.
+    released: a drain has handed the run back.
+    dropped: this worker was declared dead.
+    sent: the end was sent before, but the response was lost.
+    error: the exception that has killed the run, until the store has its end.
+    variables: the context variables in which its errors are logged.
+    progress, checkpoint: JSON text.
+    pending: the writes and jobs that commit with the run's completion.
+    block: the `ctx.transaction()` that is open.
+    over: the handler has ended, so nothing more can become pending.
+    returned: it has ended without an error.
+    warned: the warnings that the attempt has logged.
+    unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
+    unknown_after: the run is dead if no worker has known its arguments for this many seconds.
+    unreadable: why this worker cannot read the job's policy. It never runs the job with other rules.
+    """
+
+    delivered: DeliveredRun
+    run: Begun
+    handler: Handler[..., Any]
+    began: float
+    policy: Policy = NO_POLICY
+    started: float | None = None
+    took: float = 0.0
+    stopped: float | None = None
+    cancelled: bool = False
+    given_up: bool = False
+    committing: bool = False
+    completed: bool = False
+    kept: bool = False
+    superseded: bool = False
+    released: bool = False
+    dropped: bool = False
+    sent: bool = False
+    result: tuple[Any] | None = None
+    error: BaseException | None = None
+    variables: Variables | None = None
+    progress: str | None = None
+    checkpoint: str | None = None
+    unknown_after: float = 3600.0
+    pending: Pending = NOTHING
+    block: Block | None = None
+    over: bool = False
+    returned: bool = False
+    warned: tuple[str, ...] = ()
+    unsure: bool = False
+    unreadable: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.run.policy is not None:
+            try:
+                self.policy = Policy.from_json(json.loads(self.run.policy))
+            except Exception as error:  # noqa: BLE001 - a row can contain anything
+                self.unreadable = (
+                    f"this worker cannot read the job's policy, which a newer Rota may have stored ({error})"
+                )
+
+    def arguments(self) -> dict[str, Any]:
+        """Returns the arguments by name. Raises NoRetry if they are invalid, and UnknownArgument if the run needs a newer worker."""
+        if self.unreadable:
+            raise UnknownArgument(self.unreadable)
+        try:
+            by_name = self.handler.schema["additionalProperties"] is False  # only `**more` shows the order
+            args = loads_by_name(self.run.args) if by_name else loads(self.run.args)
+        except (ValueError, RecursionError) as error:
+            raise NoRetry(f"the stored args cannot be read: {error}") from None
+        if not isinstance(args, dict):
+            raise NoRetry(f"the stored args are {self.run.args:.100}, not a JSON object")
+        return args
+
+    @property
+    def isolated(self) -> bool:
+        """Whether the attempt runs in a separate process.
+
+        That is either the handler's choice or a precaution. Rota isolates a run that has blocked the event loop of an earlier
+        worker, and a run that would be dead after one more lost worker.
+        """
+        return bool(self.handler.isolate) or self.run.blocked or self.run.losses >= LOSSES_LIMIT - 1
+
+    @property
+    def in_loop(self) -> bool:
+        """Whether the attempt needs no thread."""
+        return self.handler.is_async and self.handler.thread_hook is None
+
+    @property
+    def lost(self) -> bool:
+        """Whether the worker knows that the run is no longer this attempt's."""
+        return (self.given_up or self.dropped or self.released) and not self.completed
+
+    @property
+    def plain(self) -> bool:
+        """Whether the attempt has nothing to store or report besides its end."""
+        used = self.completed or self.unsure or self.block or self.superseded or self.dropped or self.result
+        return not used and self.pending is NOTHING and self.handler.limit is None
+
+    @property
+    def as_parent(self) -> Parent | None:
+        """What the jobs inherit that this attempt submits. None if there is nothing."""
+        tenant, policy, app = self.run.tenant, self.policy, self.handler.app
+        if tenant is None and policy is NO_POLICY:
+            return None
+        parent = Parent(tenant if app and app.inherit_tenant else None, policy.meta, policy.dead)
+        return parent if any(parent) else None
+
+    @property
+    def timeout(self) -> float | None:
+        """The time limit in seconds, from the job or else from the handler."""
+        return self.handler.timeout if self.policy.timeout is None else self.policy.timeout
+
+    def end(self, kind: EndKind, *values: Any, **fields: Any) -> End:
+        return End(self.run.key, self.run.fence, kind, *values, **fields)

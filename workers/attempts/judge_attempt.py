@@ -1,0 +1,241 @@
+"""Decides how an attempt ends: from the result or exception of its handler, the run succeeds, is retried or is dead. Pure."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import traceback
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.durations import rough_text
+from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
+from rota.sched.base.masks import mask_text
+from rota.sched.base.storable import clean
+from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
+from rota.sched.model.attempts import NO_RESULT, SPOILED, End
+from rota.sched.model.gates import StoredLimit
+from rota.sched.model.policy import Retry
+from rota.sched.model.run import entry, pause_without_handler
+from rota.workers.attempts import results
+
+if TYPE_CHECKING:
+    from types import TracebackType
+
+    from rota.workers.attempts.attempt import Attempt
+
+OUTAGE = Retry(base=1.0, cap=60.0)
+"""The backoff for handlers that fail because the store is away or full. These failures do not count as attempts."""
+FORGIVEN = 20
+"""So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
+DETAILS = "_rota_details"
+"""An error can have a dict under this attribute, whose values the store keeps with it. The backend for `django.tasks` does so."""
+ONE_BLOCK = "a block completes the run, so make it the last step, and give each earlier block checkpoint=..."
+_SUSPECT = 2
+"""After so many errors, a run may be the cause of its next one (`End.hold_again`)."""
+_SHORTEST_PAUSE = 0.001
+"""A pause of 0 would mean a breaker in `End.hold`."""
+_STILL_OPEN = (
+    "the handler has returned while a ctx.transaction() was still open: "
+    "leave the block first, also in generators, threads and tasks"
+)
+_MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
+"""The longest message and the longest traceback of an error that the store keeps, in characters."""
+
+
+def judge(attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float = 0.0) -> End:
+    """Returns the end of an attempt whose handler has returned `value` or raised `error`. Pure.
+
+    random: a random number from [0, 1), for the backoff.
+    elapsed: the duration of the attempt, in seconds.
+
+    A handler that returns normally has succeeded, even if a user has requested a cancel.
+    """
+    if attempt.completed:
+        return _after_commit(attempt, value, error)
+    if error is None and not (attempt.unsure or attempt.block):
+        return success(attempt, value)
+    if error is None:
+        error = unsure(attempt) if attempt.unsure else Refused(_STILL_OPEN)
+    if isinstance(error, Superseded):
+        return attempt.end("release")  # the store rejects this too, unless the handler raised Superseded for no reason
+    if isinstance(error, Cancel):
+        return attempt.end("cancelled", _text(error) or "cancelled by its handler")
+    if isinstance(error, Snooze):
+        note = entry(attempt.run.attempt, "Snooze", f"its handler asked to run again {rough_text(error.seconds)} later")
+        return attempt.end("snooze", error=note, seconds=error.seconds)
+    if isinstance(error, RetryAfter) and error.limit == "key" and not getattr(attempt.handler.limit, "key", None):
+        error = _without_key(attempt, error)
+    return _forgiven(attempt, error, _failure(attempt, error, random, elapsed), random)
+
+
+def unsure(attempt: Attempt) -> Unreachable:
+    """The error for an attempt that goes on after the answer to the commit of a checkpoint was lost."""
+    return Unreachable(
+        f"run {attempt.run.key} does not know whether its latest checkpoint was committed: let the error of that block leave the "
+        "handler, and the next attempt continues at the right place"
+    )
+
+
+def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:
+    limit = attempt.handler.limit
+    cause = "its handler has no limit" if limit is None else f"limit {limit.name} has no key"
+    refusal = UsageError(
+        f"RetryAfter has limit='key', but {cause}: give the handler a Limit with key=, or use limit=True"
+    )
+    refusal.__cause__ = error.__cause__
+    return refusal.with_traceback(error.__traceback__)
+
+
+def has_failed(end: End, error: BaseException | None) -> bool:
+    """Whether an attempt counts as a failure of its handler. An error does so even if it has cost the run no attempt."""
+    forgiven = end.kind == "snooze" and not isinstance(error, Snooze | UnknownArgument)
+    return forgiven or end.kind == "retry" or end.dies
+
+
+def _left_to_others(attempt: Attempt, error: UnknownArgument) -> End:
+    """Defers a run whose arguments this worker does not know, until no worker has accepted them for `unknown_after` seconds.
+
+    The first pauses are short, because a deploy usually has newer workers already.
+    """
+    run, why = attempt.run, _text(error)
+    first = age = run.schedule_lag + run.queue_lag
+    with suppress(TypeError, ValueError):
+        first = min(age, float(run.unknown_at or age))
+    if age - first >= attempt.unknown_after:
+        reason = f"{why}; no worker has accepted it for {attempt.unknown_after:g} s"
+        return attempt.end("dead", reason, error=describe(run.attempt, error))
+    note = entry(run.attempt, "UnknownArgument", why, unknown_at=repr(first))
+    pause = min(max(1.0, (age - first) / 4), pause_without_handler(attempt.unknown_after))
+    return attempt.end("snooze", error=note, seconds=pause)
+
+
+def _forgiven(attempt: Attempt, error: BaseException, end: End, random: float) -> End:
+    """Returns the end of a failed attempt, which does not count if the error is the fault of a service (see `End.hold`)."""
+    limit = attempt.handler.limit
+    if limit is None or end.kind == "cancelled" or isinstance(error, UnknownArgument):
+        return end
+    if isinstance(error, RetryAfter):
+        if not error.limit:
+            return end
+        pause, per_key = max(error.seconds, _SHORTEST_PAUSE), error.limit == "key"
+    elif limit.breaker is not None and isinstance(error, limit.breaker.on):
+        pause, per_key = 0.0, limit.breaker.per_key
+    else:
+        return end
+    run = attempt.run
+    if run.failures < FORGIVEN:
+        end = end._replace(kind="snooze", seconds=pause or OUTAGE.delay(run.failures + 1, random))
+    keyed = {"keyed": {"": {"key": limit.key, "default": attempt.handler.default_key}}}
+    key = StoredLimit(limit.name, code=keyed).key_of(run.tenant, run.args) if per_key else None
+    return end._replace(hold=pause, hold_key=key, hold_again=run.failures >= _SUSPECT)
+
+
+def _after_commit(attempt: Attempt, value: Any, error: BaseException | None) -> End:
+    """Returns the end after the handler's own transaction has completed the run. A result set in the transaction stays."""
+    entry = None if error is None else describe(attempt.run.attempt, error, after_commit=True)
+    if error is not None and not isinstance(error, Cancel | asyncio.CancelledError):
+        why = f"it failed after its transaction had completed it, with {_summary(error)}"
+        why += "" if ONE_BLOCK in why else f"; {ONE_BLOCK}"
+        return attempt.end("completed", why, error=entry, spoiled=True, policy=attempt.run.policy)
+    if attempt.kept:
+        return attempt.end("completed", error=entry)
+    if error is not None and attempt.result is None:
+        why = f"its handler ended with {_name(error)} after its transaction had committed"
+        return attempt.end("completed", results.never_returned(attempt.handler.returns, why), error=entry)
+    end = success(attempt, value)
+    return end._replace(kind="completed", result=end.result or NO_RESULT, error=entry)
+
+
+def after_lost_commit(attempt: Attempt, end: End) -> End:
+    """Returns the end that settles the result, if the handler's transaction has completed the run without an answer."""
+    if attempt.kept:
+        return attempt.end("completed")
+    if end.kind == "succeeded":
+        return end._replace(kind="completed", result=end.result or NO_RESULT)
+    why = "its handler did not return, because the answer to its commit was lost"
+    return attempt.end("completed", results.never_returned(attempt.handler.returns, why), NO_RESULT)
+
+
+def _failure(attempt: Attempt, error: BaseException, random: float, elapsed: float) -> End:
+    run, entry = attempt.run, describe(attempt.run.attempt, error)
+    if attempt.cancelled:
+        by_us = isinstance(error, asyncio.CancelledError)
+        return attempt.end("cancelled", "cancelled while it ran", error=None if by_us else entry)
+    if isinstance(error, UnknownArgument):
+        return _left_to_others(attempt, error)
+    if isinstance(error, Unreachable):
+        return attempt.end("snooze", error=entry, seconds=OUTAGE.delay(run.failures + 1, random))
+    policy = attempt.policy.retrying(attempt.handler.retry)
+    seconds = error.seconds if isinstance(error, RetryAfter) else policy.delay(run.attempt, random)
+    summary = _summary(error)
+    if isinstance(error, NoRetry):
+        final = _text(error) or "its handler raised NoRetry"
+    elif not (policy.wants(error) or isinstance(error, RetryAfter)):
+        final = f"its handler does not retry {summary}"
+    elif run.attempt >= policy.attempts:
+        failed = f"{run.attempt} attempts failed, the last" if run.attempt > 1 else "its only attempt failed"
+        final = f"{failed} with {summary}"
+    elif policy.over(run.schedule_lag + run.queue_lag + elapsed + seconds):
+        window = f"another attempt would start more than {policy.retry_for:g} s after the run was due"
+        final = f"{window}; the last of {run.attempt} failed with {summary}"
+    else:
+        return attempt.end("retry", summary, error=entry, seconds=seconds)
+    return attempt.end("dead", final, error=entry)
+
+
+def success(attempt: Attempt, value: Any = results.NOT_RETURNED) -> End:
+    """Returns the end of a successful attempt, with the result that the handler set or returned.
+
+    If the result cannot be stored, `reason` says why. Without `value`, the handler is still running, and a result can follow.
+    """
+    text, reason = results.stored(attempt.handler.returns, value if attempt.result is None else attempt.result[0])
+    return End(attempt.run.key, attempt.run.fence, "succeeded", reason, text)
+
+
+def describe(attempt: int, error: BaseException, *, trace: str | None = None, after_commit: bool = False) -> str:
+    """Returns an error as JSON text for the store, with limited length and without recognizable secrets.
+
+    trace: the traceback, if the error itself was never raised.
+    after_commit: the error came after the handler's transaction had completed the run.
+    """
+    lines = (trace or "".join(traceback.format_exception(type(error), error, _own_frames(error))))[
+        -4 * _TRACEBACK_LIMIT :
+    ]
+    entry = {
+        **vars(error).get(DETAILS, {}),
+        "attempt": attempt,
+        "type": _name(error),
+        "message": _text(error),
+        "traceback": clean(mask_text(lines))[-_TRACEBACK_LIMIT:],
+    }
+    if after_commit:
+        entry[SPOILED] = True
+    return json.dumps(entry, ensure_ascii=False)
+
+
+def _own_frames(error: BaseException) -> TracebackType | None:
+    """The traceback of an error from the handler's first frame on, without those of Rota above it."""
+    trace = error.__traceback__
+    while trace is not None and trace.tb_frame.f_globals.get("__name__", "").startswith("rota."):
+        trace = trace.tb_next
+    return trace or error.__traceback__
+
+
+def _name(error: BaseException) -> str:
+    return type(error).__name__[:200]
+
+
+def _summary(error: BaseException) -> str:
+    return f"{_name(error)}: {_text(error)}"
+
+
+def _text(error: BaseException) -> str:
+    """Returns the text of an error, with limited length. Works even if the error's `__str__` raises."""
+    try:
+        text = str(error)
+        if isinstance(error, RetryAfter) and (cause := error.__cause__) is not None:  # its own text says only when
+            text = f"{_name(cause)}: {cause}; {text}"
+    except Exception as raised:  # noqa: BLE001 - a user's __str__
+        return f"(its text raised {_name(raised)})"
+    return clean(mask_text(text[: 4 * _MESSAGE_LIMIT]))[:_MESSAGE_LIMIT]

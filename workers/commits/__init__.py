@@ -1,0 +1,1 @@
+"""The transactions that commit a handler's writes together with its run."""

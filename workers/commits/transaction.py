@@ -1,0 +1,276 @@
+"""`ctx.transaction()`: the transaction that commits a handler's writes together with the run's completion."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+import time
+from contextlib import ExitStack
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
+from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.store.user_writes import execute_in_order
+from rota.workers.attempts import results
+from rota.workers.attempts.handover import NOTHING, hand_over
+from rota.workers.attempts.judge_attempt import ONE_BLOCK, success, unsure
+from rota.workers.commits.writes import of_jobs
+from rota.workers.runtime.forks import end_fork, free_in_forks
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from contextlib import AbstractContextManager
+
+    from rota.sched.store.transaction import Transaction, Work
+    from rota.sched.store.user_writes import Write
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
+
+T = TypeVar("T")
+log = logging.getLogger("rota.workers.transaction")
+
+_DOUBLED = (
+    "a ctx.write from before a block commits with that block's checkpoint, and the next attempt may record it again: move it into "
+    "the block if it belongs to that portion, or below the last portion if it belongs to the whole run"
+)
+_LOST = (
+    "a job of ctx.follow or ctx.add_members is stored only with the completion, so it is lost if the next attempt skips the portion "
+    "that has recorded it: use ctx.submit in the block, or record the job outside the portions"
+)
+_INSIDE: ContextVar[object] = ContextVar("transaction", default=None)
+"""The latest block that this thread or task has entered, or the one that has started it."""
+TURN = free_in_forks()
+"""The threads of a handler take turns to record their calls, and to open a block."""
+
+
+class HandlerTransaction:
+    """A database transaction of a handler. Its last statement completes the run, if the attempt's fence is still valid.
+
+    With a `checkpoint`, that statement stores it instead, and the run goes on.
+
+    `with` and `async with` run the same steps, `_open` and `_close`. Between them, it is the `block` of its attempt.
+    A subclass for the connection of a framework replaces the methods under "The connection".
+    """
+
+    def __init__(self, attempt: Attempt, pools: Pools, checkpoint: Any, *, raw: bool = False) -> None:
+        self._attempt, self._pools, self._raw = attempt, pools, raw
+        self._checkpoint = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
+        self._async = self._takes_calls = False
+        self._connection: Any = None
+        self._lock = threading.RLock()
+        self._turn = asyncio.Lock()
+        """The threads and the tasks of the handler take turns on the connection."""
+
+    def __enter__(self) -> Any:
+        self._async = False
+        return run_now(self._open())
+
+    async def __aenter__(self) -> Any:
+        self._async = True
+        await self._pools.load_async_engine()
+        return await run_awaited(self._open())
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        self._end_if_forked(error)
+        with self._lock:
+            run_now(self._close(error))
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        self._end_if_forked(error)
+        await run_awaited(self._close(error))
+
+    def _end_if_forked(self, error: BaseException | None) -> None:
+        """A fork that leaves the block would commit or roll back on the connection of its parent."""
+        if self._pools.forked:
+            end_fork(error)
+
+    # Calls of `ctx`.
+
+    def run(self, txn: Transaction[T]) -> T:
+        """Runs a request of the handler as a part of this transaction."""
+        self.check_inside()
+        if self._async:
+            raise UsageError(
+                "ctx.submit() cannot be part of `async with ctx.transaction()`, which is open: use `await ctx.asubmit(...)`"
+            )
+        with self._lock:
+            return run_now(self._request(txn))
+
+    async def arun(self, txn: Transaction[T]) -> T:
+        """The asyncio twin of `run`."""
+        if not self._async:
+            return self.run(txn)
+        async with self._turn:
+            return await run_awaited(self._request(txn))
+
+    def _request(self, txn: Transaction[T]) -> Work[T]:
+        self.check_inside()
+        yield self._prepare(to_end=False)
+        value: T = yield self.drive(txn)
+        return value
+
+    def replace_checkpoint(self, text: str) -> None:
+        """Makes a block that has a checkpoint commit this one instead."""
+        if self._checkpoint is not None:
+            self._checkpoint = results.committable(text)
+
+    def check_inside(self) -> None:
+        """Raises Refused unless the caller is inside the block. A rollback would undo the call of a bystander without a word."""
+        refuse_if_over(self._attempt, self._pools)
+        if not (self._takes_calls and _INSIDE.get() is self):
+            raise Refused(
+                f"run {self._attempt.run.key}: another thread or task is entering, using or leaving ctx.transaction(), whose "
+                "rollback would undo this call: wait for that block, or make the call in its own thread or task. A thread that "
+                "it starts with asyncio.to_thread or contextvars.copy_context().run is inside it"
+            )
+
+    # Beginning and ending.
+
+    def _open(self) -> Work[Any]:
+        """Begins the transaction, and returns the connection for the handler."""
+        attempt = self._attempt
+        with TURN:
+            refuse_if_over(attempt, self._pools)
+            if attempt.block is not None:
+                raise Refused(
+                    f"run {attempt.run.key} already has a ctx.transaction() open, and can have only one: pass its connection "
+                    "along, and use connection.begin_nested() for a part that may fail"
+                )
+            attempt.block, self._before = self, (attempt.result, attempt.checkpoint, attempt.pending)
+        self._connection, self._endings = None, ExitStack()
+        try:
+            yield from self._begin()
+            yield from self._write_pending()
+        except BaseException as error:
+            yield from self._close(error)
+            raise
+        self._takes_calls = True
+        _INSIDE.set(self)
+        if not self._raw:
+            return self._connection
+        return (self._connection.sync_connection if self._async else self._connection).connection.driver_connection
+
+    def _write_pending(self) -> Work[None]:
+        """Executes the pending writes, at both edges of the block. They may wait for a lock, so the run is not locked yet."""
+        if pending := self._attempt.pending:
+            self._attempt.pending = of_jobs([*pending.jobs], {**pending.known}) or NOTHING
+            yield self._execute([pending.writes])
+
+    def _close(self, error: BaseException | None) -> Work[None]:
+        """Completes the run and commits. Rolls back if the handler or the store has raised an error."""
+        attempt, last, committed = self._attempt, self._checkpoint is None, False
+        try:
+            with self._outages(error):
+                try:
+                    if error is None:
+                        yield from self._complete()
+                except BaseException as raised:
+                    error = raised
+                    raise
+                finally:
+                    self._takes_calls, attempt.committing = False, last and error is None
+                    details = (None, None, None) if error is None else (type(error), error, error.__traceback__)
+                    if self._connection is not None:
+                        yield self._in_sync(lambda _: self._endings.__exit__(*details))
+            committed = error is None
+        except BaseException as raised:
+            rejected = any(kind.__name__ == "DatabaseError" for kind in type(raised).__mro__)  # of any library
+            attempt.unsure = not last and error is None and not rejected
+            raise
+        finally:
+            if not committed:
+                attempt.result, attempt.checkpoint, attempt.pending = self._before
+            elif last:
+                attempt.completed, attempt.pending = True, NOTHING
+            attempt.block, self._pools.used = None, time.monotonic()
+
+    def _complete(self) -> Work[None]:
+        attempt, store = self._attempt, self._pools.store
+        yield self._prepare(to_end=True)
+        self._takes_calls = False
+        yield from self._write_pending()
+        if self._checkpoint is None:
+            attempt.kept, end = attempt.result is not None, success(attempt)
+            settle = store.settle([end := end._replace(goes_on=True, waits=True)])
+        else:
+            self._warn_of_portion()
+            attempt.checkpoint = self._checkpoint
+            settle = store.commit_checkpoint(end := attempt.end("checkpoint", result=self._checkpoint, waits=True))
+        runs = [(end, attempt.pending)]
+        if (yield from hand_over(store, runs, lambda _: self.drive(settle), self._execute, self.drive)):
+            raise superseded(attempt)
+
+    def _warn_of_portion(self) -> None:
+        """Rota cannot know which of its calls the next attempt repeats."""
+        attempt, (*_, before) = self._attempt, self._before
+        for doubt, found in ((_DOUBLED, before.writes), (_LOST, attempt.pending.jobs[len(before.jobs) :])):
+            if found and doubt not in attempt.warned:
+                attempt.warned += (doubt,)
+                log.warning("run %s of handler %s: %s", attempt.run.key, attempt.handler.name, doubt)
+
+    # The connection. In `async with`, the methods return awaitables.
+
+    def _begin(self) -> Work[None]:
+        """Sets `_connection`, begins a transaction on it, and adds what ends that to `_endings`."""
+        engine: Any = self._pools.async_engine if self._async else self._pools.engine
+        from rota.workers.commits.transaction_guard import Guard  # noqa: PLC0415 - the engine has imported it
+        from sqlalchemy import exc  # noqa: PLC0415 - as above
+
+        if self._raw and engine.dialect.driver != "psycopg":
+            raise UsageError(
+                f"ctx.transaction(raw=True) needs Postgres, but the store is {engine.dialect.name}: leave out `raw`"
+            )
+        with self._pools.store.outages():
+            try:
+                self._connection = yield engine.connect()
+            except exc.TimeoutError as error:  # a full pool is not the handler's fault
+                raise Unreachable(
+                    "other runs of this worker kept all its connections for ctx.transaction() for 30 s: shorten their "
+                    "transactions, or use more workers with a lower ROTA_CONCURRENCY"
+                ) from error
+            self._guard: Guard = yield self._in_sync(lambda connection: Guard(connection, self._pools.store))
+        self._endings.push(lambda _, error, __: self._guard.end(error))
+
+    def _prepare(self, *, to_end: bool) -> Any:
+        """Comes before a submit, or before the end. Raises Refused if the transaction cannot commit any more."""
+        return self._in_sync(lambda _: self._guard.flush() if to_end else self._guard.before_submit())
+
+    def drive(self, txn: Transaction[Any]) -> Any:
+        store = self._pools.store
+        return (store.adrive if self._async else store.drive)(self._connection, txn)
+
+    def _execute(self, runs: list[list[Write]]) -> Any:
+        return self._in_sync(lambda connection: execute_in_order(connection, *runs))
+
+    def _outages(self, error: BaseException | None) -> AbstractContextManager[None]:
+        """Raises Unreachable if an outage has caused the handler's `error`, or an error in the block."""
+        return self._pools.store.outages(self._connection, error)
+
+    def _in_sync(self, call: Callable[[Any], Any]) -> Any:
+        """Calls a function with the synchronous side of the connection."""
+        return self._connection.run_sync(call) if self._async else call(self._connection)
+
+
+def refuse_if_over(attempt: Attempt, pools: Pools) -> None:
+    """Raises an error if no call can commit with the run any more."""
+    if pools.forked:
+        raise Refused(f"a forked process cannot write for run {attempt.run.key}: pass the data to the handler")
+    if attempt.completed:
+        raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: {ONE_BLOCK}")
+    if attempt.lost:
+        raise superseded(attempt)
+    if attempt.over:
+        raise Refused(
+            f"the handler of run {attempt.run.key} has ended, so this call cannot commit with it: "
+            "let the handler wait for its threads and tasks"
+        )
+    if attempt.unsure:
+        raise unsure(attempt)
+
+
+def superseded(attempt: Attempt) -> Superseded:
+    """Notes that the store has rejected a write of an attempt, and returns the error."""
+    run, attempt.superseded = attempt.run, True
+    return Superseded(f"run {run.key} was taken from attempt {run.attempt} (fence {run.fence})")

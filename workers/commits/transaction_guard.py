@@ -1,0 +1,98 @@
+"""Guards the connection of `ctx.transaction()`: whatever the handler does with it, nothing commits without the run's completion.
+
+SQLAlchemy's events catch the methods of the connection, on every store. The store's seal catches the driver's methods and SQL text.
+All code here is synchronous. For an asyncio connection, it runs in `run_sync`.
+"""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, suppress
+from typing import TYPE_CHECKING
+
+import sqlalchemy as sa
+from rota.sched.store.common.forbid_commit import drop_if_changed, forbidden
+from rota.workers.commits.orm_sessions import Sessions
+
+if TYPE_CHECKING:
+    from rota.sched.store.protocol import Store
+
+_GUARDS: dict[sa.Connection, Guard] = {}
+
+
+class Guard:
+    """An open transaction of a handler."""
+
+    def __init__(self, connection: sa.Connection, store: Store) -> None:
+        self._connection = connection
+        self._seal = ExitStack()
+        self._ended: str | None = None
+        """What the handler did to end the transaction. It was rolled back then."""
+        try:
+            connection.begin()
+            self._seal.enter_context(store.seal(connection))
+        except BaseException:
+            connection.invalidate()
+            connection.close()
+            raise
+        self._sessions = Sessions(connection)
+        _GUARDS[connection] = self
+
+    def flush(self) -> None:
+        """Writes what the handler's sessions still hold. Raises Refused if the transaction cannot commit any more."""
+        self.refuse_if_ended()
+        self._sessions.commit()
+        self.refuse_if_ended()
+
+    def before_submit(self) -> None:
+        self.refuse_if_ended()
+        self._sessions.before_submit()
+
+    def end(self, error: BaseException | None) -> None:
+        """Commits, or rolls back after an error. Gives the connection back to its pool."""
+        connection = self._connection
+        del _GUARDS[connection]
+        self._sessions.close()
+        try:
+            if error is None:
+                self._seal.close()
+                connection.commit()
+            else:
+                self._seal.__exit__(type(error), error, error.__traceback__)
+                connection.rollback()
+                if isinstance(error, sa.exc.InvalidRequestError):  # the handler found the connection closed
+                    self.refuse_if_ended()
+        except BaseException:
+            with suppress(sa.exc.ResourceClosedError):
+                connection.invalidate()  # its state is unknown
+            raise
+        finally:
+            drop_if_changed(connection)
+            connection.close()
+
+    def break_off(self, what: str) -> None:
+        """Rolls back by closing the driver's connection, so that the handler cannot go on with that, either."""
+        self._ended = self._ended or what
+        self._connection.invalidate()
+        self._connection._Connection__can_reconnect = False  # type: ignore[attr-defined]  # noqa: SLF001 - only close() sets it
+
+    def refuse_if_ended(self) -> None:
+        if self._ended is not None:
+            raise forbidden(self._ended)
+
+
+def watch(engine: sa.Engine) -> None:
+    """Makes the guards of an engine's connections notice when a handler ends a transaction."""
+    sa.event.listen(engine, "commit", _commit)
+    sa.event.listen(engine, "rollback", _rollback)
+
+
+def _commit(connection: sa.Connection) -> None:
+    if guard := _GUARDS.get(connection):
+        guard.break_off("connection.commit()")
+        guard.refuse_if_ended()
+
+
+def _rollback(connection: sa.Connection) -> None:
+    """Raises nothing, because the handler may be about to raise an error of its own."""
+    if guard := _GUARDS.get(connection):
+        guard.break_off("going on after connection.rollback() or connection.close()")

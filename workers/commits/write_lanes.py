@@ -1,0 +1,211 @@
+"""Forms the groups in which a worker commits the writes of its runs.
+
+One lane commits groups, one after the other, and hardly waits for locks. A run whose statement fails or waits there moves to the lanes for
+single runs, and the rest of its group tries again. An attempt fails only by an error that it has alone. Ends without writes pass neither.
+
+Two groups can deadlock where single runs would not. After a conflict, the groups of this worker take turns with those of others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import threading
+import time
+from collections import deque
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rota.sched.member.lifecycle import Backoff, until_first
+from rota.sched.store.user_writes import Patience
+from rota.workers.attempts.handover import MOST_BYTES, MOST_WRITES
+from rota.workers.commits.connection_pools import WRITE_CONNECTIONS
+from rota.workers.commits.group_commit import LOCK_SECONDS, WAIT_SECONDS, Failure, commit, lock_seconds
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End, Standing
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
+
+    Entry = tuple[Attempt, End]
+    Outcome = Mapping[RunKey, Standing] | Failure
+
+log = logging.getLogger("rota.workers.write_lanes")
+
+LARGEST = 500
+"""The most runs in a group."""
+GROUP_SECONDS = 0.5
+"""Groups shrink if they take longer than this, because they hold the locks of all their runs."""
+IN_GROUP = Patience(lock=0.05, statement=1.0)
+"""Postgres looks for a deadlock after a second. A group gives way before that, so it never makes a user's transaction the victim."""
+SHORTEST_LOCK = 0.01
+"""The wait for a lock while many runs meet the same one. Each of them holds up its lane for that long."""
+SPARED, SPARED_BYTES = 2 * LARGEST, 10 * MOST_BYTES
+"""Up to these limits, runs in the lanes take no slot of the worker. The next group then fills while one commits."""
+TURN_SECONDS, TURNS_FOR = 1.0, 10.0
+"""The longest wait for a turn, and for how long after a conflict groups take turns."""
+_WAITS = json.dumps({"fraction": 1, "note": "its writes wait for a lock of another transaction"})
+
+
+@dataclass(eq=False)
+class WriteLanes:
+    """Commits the ends of attempts that have pending writes. Use it only in the event loop.
+
+    stored: gets the ends that a transaction has committed, and those among them that the store has rejected.
+    failed: gets an attempt whose writes have not committed, and the error.
+    """
+
+    pools: Pools
+    stored: Callable[[list[Entry], Mapping[RunKey, Standing]], None]
+    failed: Callable[[Attempt, BaseException], None]
+
+    def __post_init__(self) -> None:
+        self.since: dict[Attempt, float | None] = {}
+        """The attempts in all lanes, each with the time since which it has had to wait."""
+        self._waiting: deque[Entry] = deque()
+        self._filled = asyncio.Event()
+        self._single: asyncio.Queue[Entry] = asyncio.Queue()
+        self._size, self._sound = 16, 0
+        """The size of groups, and how many runs at the front have just passed without an error."""
+        self._turns_until = 0.0
+        self._bytes = 0
+
+    @property
+    def spared(self) -> int:
+        """The number of runs in the lanes that take no slot."""
+        return min(SPARED, len(self.since)) if self._bytes < SPARED_BYTES else 0
+
+    def put(self, attempt: Attempt, end: End) -> None:
+        self.since[attempt] = None
+        self._bytes += attempt.pending.size
+        self._waiting.append((attempt, end))
+        self._filled.set()
+
+    async def run(self) -> None:
+        """Runs the lanes until it is cancelled."""
+        await until_first(self._groups(), *(self._singles() for _ in range(WRITE_CONNECTIONS - 1)))
+
+    async def _groups(self) -> None:
+        backoff, failure = Backoff(0.1, 2.0), None
+        while True:
+            await self._filled.wait()
+            if not (group := self._take()):
+                self._filled.clear()
+                continue
+            began = time.monotonic()
+            lock = SHORTEST_LOCK if failure and failure.contended else IN_GROUP.lock
+            turn = TURN_SECONDS if began < self._turns_until else None
+            failure = await self._commit(group, IN_GROUP._replace(lock=lock, turn=turn))
+            if failure is None:
+                backoff.reset()
+                slow = time.monotonic() - began > GROUP_SECONDS
+                self._size = max(1, len(group) // 2) if slow else min(LARGEST, max(self._size, 2 * len(group)))
+            elif failure.away:
+                log.warning("the writes of %s runs are waiting for the store: %s", len(group), failure.error)
+                self._waiting.extendleft(reversed([each for each in group if self._may_wait(each[0], failure)]))
+                await asyncio.sleep(backoff.pause())
+            else:
+                self._split(group, failure)
+
+    def _take(self) -> list[Entry]:
+        """The next group. It has only one attempt of each run, because the store answers by run."""
+        group: dict[RunKey, Entry] = {}
+        most, self._sound, number, size = self._sound or self._size, 0, 0, 0
+        while self._waiting and len(group) < most and number < 2 * MOST_WRITES and size < 2 * MOST_BYTES:
+            attempt, end = entry = self._waiting.popleft()
+            if end.key in group:
+                self._single.put_nowait(entry)
+            elif self._wanted(attempt):
+                group[end.key] = entry
+                number, size = number + len(attempt.pending), size + attempt.pending.size
+        return list(group.values())
+
+    def _split(self, group: list[Entry], failure: Failure) -> None:
+        """Takes the run that has failed out of its group. Without a suspect, as after a deferred constraint, halving finds it."""
+        if failure.contended:
+            self._turns_until = time.monotonic() + TURNS_FOR
+        if failure.suspect is None and len(group) > 1:
+            self._size = len(group) // 2
+        else:
+            self._sound = failure.suspect or 0
+            self._single.put_nowait(group.pop(self._sound))
+        self._waiting.extendleft(reversed(group))
+
+    async def _singles(self) -> None:
+        while True:
+            attempt, _ = entry = await self._single.get()
+            if not self._wanted(attempt):
+                continue
+            waited = time.monotonic() - (self.since[attempt] or time.monotonic())
+            share = max(SHORTEST_LOCK, LOCK_SECONDS[1] / (1 + self._single.qsize()))
+            failure = await self._commit([entry], Patience(min(share, lock_seconds(waited)), WAIT_SECONDS))
+            if failure is not None and self._may_wait(attempt, failure):
+                self._later(entry, lock_seconds(waited) / 4)
+
+    def _later(self, entry: Entry, seconds: float) -> None:
+        asyncio.get_running_loop().call_later(seconds, self._single.put_nowait, entry)
+
+    async def _commit(self, group: list[Entry], patience: Patience) -> Failure | None:
+        """Tries to commit a group. A run whose own row is locked tries again later, however long that takes."""
+        outcome = await _in_thread(lambda: commit(self.pools, group, patience))
+        if isinstance(outcome, Failure):
+            for attempt, _ in group:
+                attempt.sent = attempt.sent or outcome.away
+            return outcome
+        done = []
+        for attempt, end in group:
+            if end.key in outcome and outcome[end.key].locked:
+                self._later((attempt, end), 0.2)
+            elif self._wanted(attempt):
+                self._remove(attempt)
+                done.append((attempt, end))
+        self.stored(done, outcome)
+        return None
+
+    def _remove(self, attempt: Attempt) -> None:
+        del self.since[attempt]
+        self._bytes -= attempt.pending.size
+
+    def _may_wait(self, attempt: Attempt, failure: Failure) -> bool:
+        """Whether an attempt may try again. If not, it fails."""
+        if not self._wanted(attempt):
+            return False
+        since = self.since[attempt] = self.since[attempt] or time.monotonic()
+        now, timeout = time.monotonic(), attempt.timeout
+        stopped = attempt.cancelled or (timeout is not None and now > (attempt.started or attempt.began) + timeout)
+        if (failure.away or (failure.contended and not stopped)) and now - since < WAIT_SECONDS:
+            attempt.progress = _WAITS if failure.contended else attempt.progress
+            return True
+        self._remove(attempt)
+        self.failed(attempt, failure.error)
+        return False
+
+    def _wanted(self, attempt: Attempt) -> bool:
+        """False if a drain has handed the run back. That end raced with the commit, and the fence lets only one of them win."""
+        if attempt.released:
+            attempt.sent = True
+            self._remove(attempt)
+        return not attempt.released
+
+
+async def _in_thread(call: Callable[[], Outcome]) -> Outcome:
+    """Like `asyncio.to_thread`, but the worker can exit while a user's statement hangs."""
+    loop = asyncio.get_running_loop()
+    done: asyncio.Future[Outcome] = loop.create_future()
+
+    def report(outcome: Outcome) -> None:
+        if not done.cancelled():
+            done.set_result(outcome)
+
+    def run() -> None:
+        outcome = call()
+        with suppress(RuntimeError):  # the loop has closed
+            loop.call_soon_threadsafe(report, outcome)
+
+    threading.Thread(target=run, name="writes", daemon=True).start()
+    return await done

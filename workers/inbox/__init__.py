@@ -1,0 +1,1 @@
+"""The messages that a worker holds, and the order in which their runs begin."""

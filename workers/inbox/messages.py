@@ -1,0 +1,175 @@
+"""Handles the messages of a worker's runs: queues them until a slot is free, and settles them with the broker.
+
+A bundle is one message with several runs. The worker acknowledges it when each run has ended, or has a confirmed message of its
+own. If the broker delivers a bundle again, the store decides about each run, as it does for any duplicate.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections import Counter, defaultdict, deque
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rota.sched.broker.messages import Outgoing, Publish
+from rota.sched.broker.topology import JOBS, MAX_DELAY, delay_route, work_queue
+from rota.sched.broker.work import encode
+from rota.workers.inbox.weights import Turns
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+    from rota.sched.broker.protocol import Consumer, Publisher
+    from rota.sched.member.stats import Stats
+    from rota.workers.attempts.attempt import DeliveredRun
+
+AWAIT_SECONDS = 1.0
+"""The longest time that other queues wait for the next message of a queue whose turn has come."""
+
+
+@dataclass(eq=False)
+class Messages:
+    """Acknowledges, returns and defers the deliveries of a worker."""
+
+    consumer: Consumer
+    publisher: Publisher
+    stats: Stats
+
+    def __post_init__(self) -> None:
+        self.deferring: set[DeliveredRun] = set()
+        """Runs whose new message is not confirmed yet."""
+
+    def owns(self, delivered: DeliveredRun) -> bool:
+        """Whether the delivery is still assigned to this worker. Otherwise the broker delivers the message again."""
+        return delivered.delivery is None or delivered.delivery.epoch == self.consumer.epoch
+
+    def ack(self, delivered: DeliveredRun) -> None:
+        """Acknowledges a message, because its run has ended or has another message. A bundle waits for its last run."""
+        delivery, delivered.delivery = delivered.delivery, None
+        if delivery is None:
+            return
+        if delivered.bundle is not None:
+            delivered.bundle.open -= 1
+            if delivered.bundle.open:
+                return
+        self.consumer.ack(delivery)
+
+    def reject(self, delivered: DeliveredRun) -> None:
+        """Dead-letters the message of a dead run, unless other runs share it."""
+        if delivered.bundle is not None:
+            self.ack(delivered)
+        elif delivered.delivery is not None:
+            self.consumer.reject(delivered.delivery)
+            delivered.delivery = None
+
+    def give_back(self, runs: Sequence[DeliveredRun]) -> None:
+        """Returns runs to their queues, where any worker finds them. A part of a bundle returns as single messages."""
+        leaving = Counter(delivered.bundle for delivered in runs if delivered.delivery is not None)
+        for delivered in runs:
+            if delivered.delivery is None:  # its copy would stay in the delay ladder for minutes
+                self.defer(delivered, 1)
+            elif delivered.bundle is None or leaving[delivered.bundle] == delivered.bundle.size:
+                self.consumer.nack(delivered.delivery)  # the consumer ignores repetitions
+            elif self.owns(delivered):
+                self.defer(delivered, None)
+
+    def defer(self, delivered: DeliveredRun, seconds: float | None) -> None:
+        """Publishes a new message for a run, and acknowledges the old one after the broker's confirm.
+
+        The message waits in the delay ladder for `seconds`. With None, it goes straight to its queue.
+        """
+        route = (
+            (JOBS, work_queue(delivered.queue))
+            if seconds is None
+            else delay_route(min(seconds, MAX_DELAY), delivered.queue)
+        )
+        self.deferring.add(delivered)
+        message = Outgoing(*route, encode(delivered.work), str(delivered.work.dispatch))
+        self.publisher.publish(message, partial(self._deferred, delivered, seconds))
+
+    def _deferred(self, delivered: DeliveredRun, seconds: float | None, outcome: Publish) -> None:
+        if outcome is not Publish.CONFIRMED and self.owns(delivered):
+            self.stats.republished(outcome.value)
+            asyncio.get_running_loop().call_later(1.0, self.defer, delivered, seconds)
+            return
+        self.deferring.discard(delivered)
+        if outcome is Publish.CONFIRMED:
+            self.ack(delivered)
+
+
+class FairQueue:
+    """Deliveries that wait for a slot. They leave first in, first out within a queue, and round robin between queues."""
+
+    def __init__(self) -> None:
+        self._queues: defaultdict[str, deque[DeliveredRun]] = defaultdict(deque)
+        """The queue that was served longest ago comes first. Empty queues keep their place."""
+
+    def __len__(self) -> int:
+        return sum(map(len, self._queues.values()))
+
+    def put(self, delivered: DeliveredRun) -> None:
+        self._queues[delivered.queue].append(delivered)
+
+    def extend(self, queue: str, runs: Iterable[DeliveredRun]) -> None:
+        self._queues[queue].extend(runs)
+
+    def put_back(self, runs: Iterable[DeliveredRun]) -> None:
+        """Returns deliveries from `take` to the front of their queues."""
+        for delivered in reversed(list(runs)):
+            self._queues[delivered.queue].appendleft(delivered)
+
+    def take(self, most: int) -> list[DeliveredRun]:
+        """Removes and returns up to `most` deliveries, taken from all queues as evenly as possible."""
+        taken: list[DeliveredRun] = []
+        while (room := most - len(taken)) and (names := [name for name, runs in self._queues.items() if runs]):
+            share = max(1, room // len(names))
+            for name in names[:room]:
+                runs = self._queues[name] = self._queues.pop(name)
+                taken += [runs.popleft() for _ in range(min(share, len(runs)))]
+        return taken
+
+    def drop(self, unwanted: Callable[[DeliveredRun], bool]) -> list[DeliveredRun]:
+        """Removes and returns the unwanted deliveries."""
+        dropped: list[DeliveredRun] = []
+        for name, runs in self._queues.items():
+            kept = self._queues[name] = deque()
+            for delivered in runs:
+                (dropped if unwanted(delivered) else kept).append(delivered)
+        return dropped
+
+    def shorten(self, queue: str, keep: int) -> list[DeliveredRun]:
+        """Removes and returns the runs of all but the first `keep` messages of a queue."""
+        messages = list(dict.fromkeys(delivered.bundle or id(delivered) for delivered in self._queues[queue]))
+        surplus = set(messages[keep:])
+        return self.drop(lambda delivered: (delivered.bundle or id(delivered)) in surplus) if surplus else []
+
+
+class WeightedQueue(FairQueue):
+    """Deliveries that wait for a slot, and leave by the weights of their queues (`turns.py`)."""
+
+    def __init__(self, weights: Mapping[str, int]) -> None:
+        super().__init__()
+        self.turns = Turns(weights)
+        self.backlogs: set[str] = set()
+        """The queues that have further messages in the broker. `Prefetch` sets them."""
+        self.delivering: set[str] = set()
+        """The queues from which messages have arrived. `Prefetch` clears it."""
+        self._awaited: dict[str, float] = {}
+        """The time until which the others wait for a queue. Its next message removes the entry."""
+
+    def extend(self, queue: str, runs: Iterable[DeliveredRun]) -> None:
+        super().extend(queue, runs)
+        self.delivering.add(queue)
+        self._awaited.pop(queue, None)
+
+    def take(self, most: int) -> list[DeliveredRun]:
+        """Removes and returns up to `most` deliveries. Returns fewer if it is the turn of a message that is on its way."""
+        now = time.monotonic()
+        expected = {queue for queue in self.backlogs if now < self._awaited.get(queue, math.inf)}
+        turns, awaited = self.turns.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)
+        if awaited is not None:
+            self._awaited.setdefault(awaited, now + AWAIT_SECONDS)
+        return [self._queues[queue].popleft() for queue in turns]

@@ -1,0 +1,1 @@
+"""A worker with several processes: their parent, their metrics, and when one is replaced."""

@@ -1,0 +1,331 @@
+"""Runs worker processes under one parent. Each is a member of its own, and none outlives the parent.
+
+The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that is worn (`wear.py`).
+A worn process retires only after its successor consumes the queues, and then has unlimited time for its runs.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import math
+import multiprocessing as mp
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from contextlib import nullcontext, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import RotaError
+from rota.sched.member import monitor
+from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
+from rota.workers.processes.parent_link import ParentLink, State
+from rota.workers.processes.process_metrics import ProcessMetrics
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+    from multiprocessing.connection import Connection
+    from multiprocessing.process import BaseProcess
+
+    from rota.sched.member.settings import Settings
+
+log = logging.getLogger("rota.workers.family")  # users configure this name
+
+MOST_RETIRED = 3
+"""The most retired processes for each of `--processes`. At this number, a worn process continues until one of them has ended."""
+_TEND_SECONDS = 0.1
+
+
+class _Process:
+    """A worker process, as its parent sees it."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        child: Callable[[Settings, ParentLink], int],
+        refuse: Connection,
+        metrics: ProcessMetrics | None,
+    ) -> None:
+        self._control, there = mp.Pipe()
+        with there, metrics.add_child() if metrics else nullcontext() as reports:
+            args = replace(settings, processes=1), child, list(sys.path), refuse, ParentLink(there, reports)
+            self._process = mp.get_context("spawn").Process(target=_live, args=args)
+            self._process.start()
+        self.pid = self._process.pid
+        self.began = time.monotonic()
+        self.exitcode: int | None = None
+        self.state = State()
+        self._heard: float | None = None
+        self._drain_timeout = settings.drain_timeout
+        self._deadline = math.inf
+
+    def poll(self) -> None:
+        """Updates `exitcode` and `state`. Kills a retired process that has had the drain time to exit after its last run."""
+        self.exitcode = self._process.exitcode
+        with suppress(EOFError, OSError):
+            while self._control.poll():
+                self.state, self._heard = self._control.recv(), time.monotonic()
+        if self.state.finished and self.exitcode is None:
+            self._deadline = min(self._deadline, time.monotonic() + self._drain_timeout)
+            if self._deadline < time.monotonic():
+                log.warning("killing retired worker process %s: a thread or hook keeps it from exiting", self.pid)
+                self._process.kill()
+
+    def problems(self) -> Mapping[str, str]:
+        """Returns the problems of the process, by the path that reports them."""
+        silent = 0.0 if self._heard is None else time.monotonic() - self._heard
+        if silent < monitor.BLOCKED_SECONDS:
+            return self.state.health
+        return dict.fromkeys(("/live", "/ready"), f"process {self.pid} has not answered for {silent:.0f} s: restart it")
+
+    def retire(self) -> None:
+        """Orders the process to take no more runs, and to end after the last one."""
+        with suppress(OSError):  # it has just ended
+            self._control.send_bytes(b"retire")
+
+    def terminate(self) -> None:
+        """Sends SIGTERM."""
+        self._process.terminate()
+
+    def kill(self) -> None:
+        """Kills the process if it still lives, and waits for its end."""
+        self._process.kill()
+        self._process.join()
+        self.poll()
+
+
+class _Place:
+    """The place of one worker. It replaces a process that has ended, after a pause that grows while the processes end early.
+
+    healthy: a process that has lived for this many seconds did not end early.
+    """
+
+    def __init__(self, spawn: Callable[[], _Process], healthy: float) -> None:
+        self._spawn = spawn
+        self._healthy = healthy
+        self._backoff = Backoff(0.5, 30.0)
+        self.process = spawn()
+        self.due: float | None = None
+        """The time at which the next process starts. None while the process lives."""
+        self.successor: _Process | None = None
+        """The process that is starting in order to replace a worn one."""
+        self._successor_due = 0.0
+        self._crowded = False
+        """Whether the log says that the retired processes keep this one from being replaced."""
+        self.retired: list[_Process] = []
+
+    def living(self) -> list[_Process]:
+        """Returns the processes that were alive at their last `poll`."""
+        return [each for each in (self.process, self.successor, *self.retired) if each and each.exitcode is None]
+
+    def tend(self) -> None:
+        """Notices the ends of processes, and starts the next one when it is due."""
+        for each in self.living():
+            each.poll()
+        for each in self.retired:
+            if each.exitcode:
+                log.error("retired worker process %s ended with exit code %s", each.pid, each.exitcode)
+        self.retired = [each for each in self.retired if each.exitcode is None]
+        if self.process.exitcode is not None:
+            self._replace_ended()
+        elif self.successor is not None:
+            self._hand_over(self.successor)
+        elif self.process.state.worn and self._successor_due <= time.monotonic():
+            self._start_successor()
+
+    def _replace_ended(self) -> None:
+        now, process = time.monotonic(), self.process
+        if self.due is None:
+            log.error("worker process %s ended with exit code %s; starting another", process.pid, process.exitcode)
+            if now - process.began >= self._healthy:
+                self._backoff.reset()
+            if self.successor is None:
+                self.due = now + self._backoff.pause()
+            else:
+                self.process, self.successor = self.successor, None
+        elif self.due <= now:
+            self.process, self.due = self._spawn(), None
+
+    def _start_successor(self) -> None:
+        pid, why, crowded = self.process.pid, self.process.state.worn, len(self.retired) >= MOST_RETIRED
+        if not crowded:
+            log.info("replacing worker process %s: it %s", pid, why)
+            try:
+                self.successor = self._spawn()
+            except OSError as error:  # for example, the host is out of memory
+                self._try_later(f"cannot start: {error}")
+        elif not self._crowded:
+            log.warning(
+                "worker process %s %s, but it continues until one of %s retired processes has finished its runs; "
+                "raise the limit, or give long runs their own queue and worker",
+                pid,
+                why,
+                len(self.retired),
+            )
+        self._crowded = crowded
+
+    def _hand_over(self, successor: _Process) -> None:
+        if successor.exitcode is not None:
+            self._try_later(f"ended with exit code {successor.exitcode}")
+        elif successor.state.serving:
+            self.process.retire()
+            self.retired.append(self.process)
+            self.process, self.successor = successor, None
+            self._backoff.reset()
+
+    def _try_later(self, why: str) -> None:
+        log.error("worker process %s continues, because its successor %s", self.process.pid, why)
+        self.successor, self._successor_due = None, time.monotonic() + self._backoff.pause()
+
+
+def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int]) -> int:
+    """Runs `settings.processes` workers, and replaces workers that end unexpectedly or are worn. Returns the exit code.
+
+    child: the function that each process calls. It has to be picklable.
+
+    The exit code is 0 after all workers have drained. If one of the first workers cannot start, for example because the store is
+    not migrated, all workers end, and its exit code is returned.
+    """
+    # A signal handler can interrupt any line, also one that has a lock. So it must not take one, as `Event.set` does.
+    signals: list[int] = []
+    for number in STOP_SIGNALS:
+        signal.signal(number, lambda received, _: signals.append(received))
+    places: list[_Place] = []
+    metrics = _open_ports(settings, places) if settings.metrics else None
+    refusals, refuse = mp.Pipe(duplex=False)  # an exit code would not do: a handler can exit with any
+    spawn = partial(_Process, settings, child, refuse, metrics)
+    places.extend(_Place(spawn, settings.lease) for _ in range(settings.processes))
+    first = {place.process.pid for place in places}
+    refused = 0
+    while not (refused or signals):
+        if refusals.poll(_TEND_SECONDS):
+            pid, code = refusals.recv()
+            refused = code if pid in first else 0
+        elif not signals:
+            for place in places:
+                place.tend()
+    children = [each for place in places for each in place.living()]
+    _drain(children, settings.drain_timeout)
+    # SIGTERM kills a worker only before it has joined or after it has left. Ctrl-C can end a successor in any way while it starts.
+    starting = [place.successor for place in places]
+    codes = [each.exitcode or 0 for each in children if each not in starting and each.exitcode != -signal.SIGTERM]
+    return refused or max(map(abs, codes), default=0)
+
+
+def _open_ports(settings: Settings, places: list[_Place]) -> ProcessMetrics:
+    """Opens a port for each of `--processes`, because probes and Prometheus may expect that many.
+
+    Only the first has metrics, so that a sum over all ports counts nothing twice.
+    """
+    metrics = ProcessMetrics(patience=3.0)  # longer than a worker process waits for its own children
+    for number in range(settings.processes):
+        monitor.open_port(settings.metrics, None if number else metrics, partial(_problems, places))
+    return metrics
+
+
+def _problems(places: list[_Place]) -> dict[str, str]:
+    """The worker should be restarted if any process should. It is ready if any process that takes runs is."""
+    found = {}
+    for each in [each for place in places for each in place.living()]:
+        if why := each.problems().get("/live"):
+            found["/live"] = why
+    unready = [place.process.problems().get("/ready") for place in places if place.process.exitcode is None]
+    if all(unready):
+        found["/ready"] = next(filter(None, unready), "not ready: no worker process is running")
+    return found
+
+
+def _drain(children: list[_Process], seconds: float) -> None:
+    """Sends SIGTERM to all processes, and kills those that take longer than `seconds`."""
+    for process in children:
+        process.terminate()
+    deadline = time.monotonic() + max(0.1, seconds)
+    while time.monotonic() < deadline and any(process.exitcode is None for process in children):
+        time.sleep(0.02)
+        for process in children:
+            process.poll()
+    for process in children:
+        process.kill()
+
+
+def _live(
+    settings: Settings,
+    child: Callable[[Settings, ParentLink], int],
+    path: list[str],
+    refuse: Connection,
+    parent: ParentLink,
+) -> None:
+    sys.path[:] = path
+    begin_as_child()
+    try:
+        status = child(settings, parent)
+    except RotaError as error:
+        log.error("this worker cannot start: %s", error)  # noqa: TRY400 - the message contains the remedy
+        status = error.exit_code
+        refuse.send((os.getpid(), status))
+    sys.exit(status)
+
+
+def kill_session(leader: int) -> list[int]:
+    """Kills all processes of a session. Returns the processes that were still alive."""
+    living = []
+    for pid, state, session in _sessions_in_proc() if Path("/proc/self/stat").exists() else _sessions_by_ps():
+        if session == leader and state not in "ZX":
+            living.append(pid)
+            with suppress(OSError):  # the process has just ended
+                os.kill(pid, signal.SIGKILL)
+    return living
+
+
+def _sessions_in_proc() -> Iterator[tuple[int, str, int]]:
+    """Yields the id, state and session of each process."""
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):  # the process has just ended
+            state, _, _, session = path.read_text(errors="replace").rpartition(")")[2].split()[:4]
+            yield int(path.parent.name), state, int(session)
+
+
+def _sessions_by_ps() -> Iterator[tuple[int, str, int]]:
+    """The same for systems without /proc, such as macOS. Yields nothing if `ps` cannot run."""
+    try:
+        listed = subprocess.run(["/bin/ps", "-A", "-o", "pid=", "-o", "stat="], capture_output=True, check=False)
+    except OSError:
+        return
+    for line in listed.stdout.decode().splitlines():
+        with suppress(OSError, ValueError):  # the process has just ended
+            pid, state = line.split()
+            yield int(pid), state[0], os.getsid(int(pid))
+
+
+def begin_as_child() -> None:
+    """Prepares a process that Rota has started for handlers."""
+    die_with_parent()
+    mp.set_start_method(None, force=True)  # it has inherited Rota's "spawn", but the choice is the app's
+
+
+def die_with_parent() -> None:
+    """Makes this process die with its parent, together with its process group if it leads one."""
+    parent = mp.parent_process()
+    if parent is None:
+        return
+    leads = os.getpgrp() == os.getpid()
+    threading.Thread(target=_die_with, args=(parent, leads), name="parent", daemon=True).start()
+    if sys.platform == "linux":
+        # The kernel kills this process when the parent's end of the pipe closes. The thread is not enough: C code can block it.
+        fcntl.fcntl(parent.sentinel, fcntl.F_SETOWN, -os.getpid() if leads else os.getpid())
+        fcntl.fcntl(parent.sentinel, fcntl.F_SETSIG, signal.SIGKILL)
+        flags = fcntl.fcntl(parent.sentinel, fcntl.F_GETFL)
+        fcntl.fcntl(parent.sentinel, fcntl.F_SETFL, flags | os.O_ASYNC)
+
+
+def _die_with(parent: BaseProcess, leads: bool) -> None:  # noqa: FBT001 - a thread's argument
+    parent.join()
+    if leads:
+        os.killpg(0, signal.SIGKILL)
+    os._exit(1)

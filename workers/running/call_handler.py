@@ -1,0 +1,170 @@
+"""Calls the handler of an attempt, inside the hooks of its app and with context variables of its own.
+
+A sync function can return a coroutine, as a plain decorator above `async def` does. Only the call shows this, because the decorator
+may as well use `asyncio.run`. So the function runs in a thread, which then waits while the event loop runs the coroutine.
+An async handler of Django takes the same way, so that the waiting thread can serve its ORM.
+"""
+
+from __future__ import annotations
+
+import decimal
+import sys
+from contextlib import AsyncExitStack, ExitStack
+from contextvars import Context as Variables
+from contextvars import ContextVar, copy_context
+from types import CoroutineType
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base import tracing
+from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.exceptions import Cancel, Snooze
+from rota.sched.handlers.hooks import enter
+from rota.sched.model.parent import PARENT
+from rota.workers.runtime import forks, lazy_results, sentry_scopes
+from rota.workers.runtime.run_threads import Lane
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from contextlib import AbstractContextManager
+
+    from rota.sched.handlers.context import Context
+    from rota.workers.attempts.attempt import Attempt
+
+    Wait = Callable[[Attempt, Coroutine[Any, Any, Any]], Any]
+
+_WAIT: ContextVar[Wait] = ContextVar("wait")
+WAITING: ContextVar[Lane | None] = ContextVar("waiting", default=None)
+"""The lane of the thread that waits for this coroutine, if that thread serves one."""
+
+
+class Origin:
+    """The context variables with which each run begins: those that the app has set at its import and in its worker hooks.
+
+    wait: runs a coroutine in the event loop for a sync handler, and returns its value.
+    """
+
+    def __init__(self, variables: Variables, wait: Wait) -> None:
+        self._variables = variables.copy()
+        self._variables.run(_WAIT.set, wait)
+        self._decimal = next((each for each in variables.values() if type(each) is decimal.Context), None)
+
+    def copy(self) -> Variables:
+        """Returns the variables for one run."""
+        variables = self._variables.copy()
+        if self._decimal is not None:  # programs change it in place: `getcontext().prec = 2`
+            variables.run(decimal.setcontext, self._decimal.copy())
+        if "sentry_sdk" in sys.modules:
+            variables.run(sentry_scopes.begin)
+        return variables
+
+
+def call(ctx: Context, attempt: Attempt) -> Any:
+    """Calls the handler inside the hooks of its app. Returns a coroutine if the attempt is `in_loop`.
+
+    The call, or else the coroutine, has to run in the variables of an `Origin.copy`.
+    """
+    handler, arguments = attempt.handler, attempt.arguments()
+    if handler.thread_hook is None:
+        return (_acall if handler.is_async else _call)(ctx, attempt, arguments)
+    with handler.thread_hook():
+        if handler.is_async:
+            return _WAIT.get()(attempt, _acall(ctx, attempt, arguments))
+        return _call(ctx, attempt, arguments)
+
+
+def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    handler, before = attempt.handler, CURRENT.set(ctx)
+    if (parent := attempt.as_parent) is not PARENT.get():
+        PARENT.set(parent)  # the variables are this run's own
+    try:
+        if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
+            return _invoke(ctx, attempt, arguments)
+        with ExitStack() as stack:
+            stack.enter_context(Lane().for_asgiref())
+            stack.enter_context(_span(ctx, attempt))
+            for hook in handler.hooks:
+                stack.enter_context(hook(ctx))
+            return _invoke(ctx, attempt, arguments)
+    finally:
+        CURRENT.reset(before)
+
+
+async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    handler, before = attempt.handler, CURRENT.set(ctx)
+    if (parent := attempt.as_parent) is not PARENT.get():
+        PARENT.set(parent)  # the variables are this run's own
+    try:
+        if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
+            return await _ainvoke(ctx, attempt, arguments)
+        async with AsyncExitStack() as stack:
+            stack.enter_context(_lane().for_asgiref())
+            stack.enter_context(_span(ctx, attempt))
+            await enter(stack, handler.hooks, ctx)
+            return await _ainvoke(ctx, attempt, arguments)
+    finally:
+        CURRENT.reset(before)
+
+
+def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    depth = forks.depth
+    try:
+        value = attempt.handler.invoke(ctx, arguments)
+    except BaseException as error:
+        _failed(attempt, depth, error)
+        raise
+    _keep_forks_in(depth)
+    if type(value) not in lazy_results.PLAIN:
+        if lazy_results.awaitable(value):
+            value = _WAIT.get()(attempt, _continue_in_loop(attempt, value))
+        lazy_results.refuse(attempt.handler.name, value)
+    return value
+
+
+async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+    depth = forks.depth
+    try:
+        value = attempt.handler.invoke(ctx, arguments)
+        if type(value) is CoroutineType:  # as nearly always
+            value = await value
+        if type(value) not in lazy_results.PLAIN:
+            value = await lazy_results.awaited(value)
+    except BaseException as error:
+        _failed(attempt, depth, error)
+        raise
+    _keep_forks_in(depth)
+    if type(value) not in lazy_results.PLAIN:
+        lazy_results.refuse(attempt.handler.name, value)
+    return value
+
+
+async def _continue_in_loop(attempt: Attempt, value: Any) -> Any:
+    with _lane().for_asgiref():
+        depth = forks.depth
+        try:
+            value = await lazy_results.awaited(value)
+        except BaseException as error:
+            _failed(attempt, depth, error)
+            raise
+        _keep_forks_in(depth)
+        return value
+
+
+def _lane() -> Lane:
+    return WAITING.get() or Lane()
+
+
+def _failed(attempt: Attempt, depth: int, error: BaseException) -> None:
+    """Keeps the variables for the log, before the hooks take back what they have set."""
+    _keep_forks_in(depth, error)
+    attempt.variables = copy_context()
+
+
+def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:
+    """Ends a fork that returns or raises out of the handler. It would go on to leave the hooks, and to end the run a second time."""
+    if forks.depth != depth:
+        forks.end_fork(error)
+
+
+def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:
+    names = {"rota.run": ctx.idempotency_key, "rota.attempt": ctx.attempt, "rota.queue": attempt.delivered.queue}
+    return tracing.span(ctx.handler, attempt.policy.trace, names, (Snooze, Cancel))

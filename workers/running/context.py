@@ -1,0 +1,245 @@
+"""Implements the context of handlers. While `ctx.transaction()` is open, what the context writes is a part of it."""
+
+from __future__ import annotations
+
+import json
+import math
+import time
+from copy import deepcopy
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from numbers import Real
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
+
+from rota.sched.base.arguments import check_flags, quoted
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.storable import clean
+from rota.sched.client.plans import all_or_none, in_batches, undone_if_refused
+from rota.sched.model.family import check_once
+from rota.sched.model.parent import PARENT
+from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
+from rota.sched.store.common import waiters
+from rota.sched.store.common.submit_needs import keeping_needs, submit_jobs
+from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.timing.schedule import Once, When
+from rota.workers.attempts import results
+from rota.workers.attempts.handover import MOST_WRITES
+from rota.workers.commits import writes
+from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
+from rota.workers.running import call_handler
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+    from typing import Unpack
+
+    import sqlalchemy as sa
+    from rota.sched.handlers.context import Parameters
+    from rota.sched.handlers.handler import Owner
+    from rota.sched.member.heartbeat import Trust
+    from rota.sched.model.job import Call, JobRef, NewJob
+    from rota.sched.model.needs import BatchMember
+    from rota.sched.model.request import Options, Submittable
+    from rota.sched.store.common.waiters import Place
+    from rota.sched.store.transaction import Steps, Transaction, Work
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.attempts.handover import Pending
+    from rota.workers.commits.connection_pools import Pools
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class RunContext:
+    """The context of an attempt. `rota.Context` documents its members."""
+
+    def __init__(self, attempt: Attempt, pools: Pools, trust: Trust) -> None:
+        run, timeout = attempt.run, attempt.timeout
+        self._attempt = attempt
+        self._pools = pools
+        self._trust = trust
+        self.handler = attempt.handler.name
+        self.job_id = run.key.job_id
+        self.is_catchup, self.missed = run.catchup, run.missed
+        self.attempt, self.fence = run.attempt, run.fence
+        self.deadline = None if timeout is None else datetime.now(UTC) + timedelta(seconds=timeout)
+        self._limit = math.inf if timeout is None else time.monotonic() + timeout
+        """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
+
+    @property
+    def scheduled_for(self) -> datetime:
+        return datetime.fromisoformat(self._attempt.run.key.scheduled_for)
+
+    @property
+    def idempotency_key(self) -> str:
+        return str(self._attempt.run.key)
+
+    @property
+    def is_last_attempt(self) -> bool:
+        attempt, run = self._attempt, self._attempt.run
+        policy = attempt.policy.retrying(attempt.handler.retry)
+        age = run.schedule_lag + run.queue_lag + time.monotonic() - attempt.began
+        return run.attempt >= policy.attempts or policy.over(age)
+
+    @property
+    def tenant(self) -> str | None:
+        return self._attempt.run.tenant
+
+    @property
+    def meta(self) -> Mapping[str, Any]:
+        return deepcopy(self._attempt.policy.meta) or {}
+
+    @property
+    def app(self) -> Owner | None:
+        return self._attempt.handler.app
+
+    def call(self) -> Any:
+        """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""
+        return call_handler.call(self, self._attempt)
+
+    @property
+    def cancelled(self) -> bool:
+        late = time.monotonic() > self._limit
+        return self._attempt.cancelled or self._attempt.released or late or not self._trust.valid
+
+    def write(self, statement: str | sa.Executable, parameters: Parameters = None) -> None:
+        if isinstance(statement, str):
+            self._record(writes.of_text(statement, parameters, self._pools.store.dialect))
+        else:
+            self._record(writes.of_statement(statement, parameters, self._pools.write_engine.dialect))
+
+    def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
+        shared = graph({**self._attempt.pending.known})
+        job = self._as_parent(shared.waiter, call, Once() if when is None else when, options)
+        self._record(writes.of_jobs([job], shared.known))
+
+    def add_members(self, items: Iterable[Submittable]) -> None:
+        keeping_needs(self._pools.store)
+        shared = graph({**self._attempt.pending.known})
+        jobs = self._as_parent(new_jobs, items, shared)
+        if len(jobs) > MOST_WRITES:
+            remedy = "add one member that has the others as its needs"
+            raise UsageError(f"{len(jobs)} members are more than the {MOST_WRITES} that a run can add: {remedy}")
+        for job in jobs:
+            check_once(job)
+        self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs], shared.known))
+
+    def members(self) -> Iterator[BatchMember]:
+        after = None
+        while True:
+            page, after = self._pools.run(self._members(after))
+            yield from page
+            if not after:
+                return
+
+    async def amembers(self) -> AsyncIterator[BatchMember]:
+        after = None
+        while True:
+            page, after = await self._pools.arun(self._members(after))
+            for member in page:
+                yield member
+            if not after:
+                return
+
+    def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
+        return waiters.members(keeping_needs(self._pools.store), self.job_id, after)
+
+    def _record(self, more: Pending) -> None:
+        with TURN:
+            self._check_in_time()
+            if more.writes or more.jobs:
+                self._attempt.pending = self._attempt.pending.add(more)
+        self._check_in_time()  # another thread may have taken the pending writes meanwhile
+
+    def _check_in_time(self) -> None:
+        refuse_if_over(self._attempt, self._pools)
+        if block := self._attempt.block:
+            block.check_inside()
+
+    def transaction(self, *, raw: bool = False, checkpoint: Any = ...) -> Any:
+        check_flags(raw=raw)
+        return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
+
+    def result(self, value: Any) -> None:
+        results.check(self._attempt.handler.returns, value)
+        self._attempt.result = (value,)
+
+    def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
+        return run_now(self._submit([self._job(call, when, options)], "run"))[0]
+
+    async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
+        return (await run_awaited(self._submit([self._job(call, when, options)], "arun")))[0]
+
+    def submit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
+        return run_now(self._submit(self._as_parent(new_jobs, items), "run"))
+
+    async def asubmit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
+        return await run_awaited(self._submit(self._as_parent(new_jobs, items), "arun"))
+
+    def _job(self, call: Call, when: When | None, options: Options) -> NewJob:
+        return self._as_parent(new_job, call, Once() if when is None else when, **options)
+
+    def _as_parent(self, make: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Makes jobs that inherit from this run, also in a thread that the handler has started."""
+        before = PARENT.set(self._attempt.as_parent)
+        try:
+            return make(*args, **kwargs)
+        finally:
+            PARENT.reset(before)
+
+    def _submit(self, jobs: Sequence[NewJob], method: Literal["run", "arun"]) -> Work[list[JobRef]]:
+        """Stores jobs: all or none in the open transaction, and otherwise batch by batch."""
+        via, refs = self._attempt.block or self._pools, []
+        if (own := via is self._pools) and self._attempt.pending.writes:
+            raise Refused(
+                f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
+                "use ctx.follow, which stores it together with them, or submit it first"
+            )
+        submits = [submit_jobs(self._pools.store, batch, own_transaction=own) for batch in in_batches(jobs)]
+        atomic = own or (len(jobs) < 2 and not any(job.needs for job in jobs))
+        for txn in map(all_or_none, submits) if atomic else [undone_if_refused(all_or_none(*submits))]:
+            refs += yield getattr(via, method)(self._fenced(txn) if own else txn)
+        return refs
+
+    def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
+        """Makes a request raise Superseded if Rota has given up the attempt. What a handler does after its success still counts."""
+        if (attempt := self._attempt).lost:
+            raise superseded(attempt)
+
+        def steps() -> Steps[T]:
+            holds = yield from self._pools.store.holds(attempt.run.key, attempt.run.fence)
+            if not (holds or attempt.returned or attempt.committing):
+                raise superseded(attempt)
+            return (yield from txn.steps())
+
+        return txn.with_steps(steps)
+
+    def progress(self, fraction: float, note: str = "") -> None:
+        if not isinstance(fraction, Real | Decimal) or not 0 <= float(fraction) <= 1:
+            raise UsageError(f"progress {quoted(fraction)} is not from 0 to 1")
+        if not isinstance(note, str):
+            raise UsageError(f"the note of a progress is {quoted(note)}: give text")
+        self._attempt.progress = json.dumps({"fraction": round(float(fraction), 4), "note": clean(note)[:REASON_LIMIT]})
+
+    def checkpoint(self, value: Any) -> None:
+        run_now(self._checkpoint(value, self._pools.run))
+
+    async def acheckpoint(self, value: Any) -> None:
+        await run_awaited(self._checkpoint(value, self._pools.arun))
+
+    @property
+    def last_checkpoint(self) -> Any:
+        return None if self._attempt.checkpoint is None else json.loads(self._attempt.checkpoint)
+
+    def _checkpoint(self, value: Any, run: Callable[..., Any]) -> Work[None]:
+        attempt, text = self._attempt, results.checkpoint(value)
+        self._check_in_time()
+        if block := attempt.block:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
+            block.replace_checkpoint(text)
+        elif attempt.pending:
+            raise Refused(
+                f"the checkpoint would be stored before the pending writes and jobs of run {attempt.run.key}: commit writes with "
+                "ctx.transaction(checkpoint=...), and call ctx.follow and ctx.add_members after the last checkpoint"
+            )
+        elif (yield run(self._pools.store.settle([attempt.end("checkpoint", result=text, waits=True)]))):
+            raise superseded(attempt)
+        attempt.checkpoint = text

@@ -1,0 +1,111 @@
+"""The exceptions of failed attempts: their tracebacks, their log lines, and the memory that they hold."""
+
+from __future__ import annotations
+
+import json
+import logging
+import sys
+import traceback
+from contextvars import copy_context
+from functools import partial
+from types import TracebackType
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.masks import mask_text
+from rota.sched.handlers.context import REPORTING
+from rota.workers.runtime import sentry_scopes
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable
+    from types import CodeType, FrameType
+
+    from rota.sched.model.attempts import End
+    from rota.workers.attempts.attempt import Attempt
+
+log = logging.getLogger("rota.workers.pipeline")  # users configure this name
+
+
+class IsolatedError(Exception):
+    """Stands in a log record for an exception in the process of an isolated handler. Its note is the original traceback."""
+
+
+def in_run(attempt: Attempt, write: Callable[..., None], *args: Any) -> None:
+    """Logs in the context variables of a run, where filters and Sentry find what the run has set."""
+    variables = copy_context() if attempt.variables is None else attempt.variables.copy()
+    variables.run(REPORTING.set, True)
+    variables.run(write, *args)
+
+
+def log_attempt(attempt: Attempt, end: End) -> None:
+    """Logs why an attempt has ended, unless it simply succeeded. The texts of an end contain no recognizable secrets."""
+    if (end.error or end.reason) and not end.dies:
+        error = json.loads(end.error) if end.error else None
+        why = f"{error['type']}: {error['message']}" if error else end.reason
+        in_run(attempt, log.info, "run %s attempt %s: %s: %s", end.key, attempt.run.attempt, end.kind, why)
+    elif attempt.superseded:
+        log.info("run %s was taken from attempt %s (fence %s)", end.key, attempt.run.attempt, end.fence)
+
+
+def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
+    """Logs a dead run as an error. Tools such as Sentry get the exception, and formatters get its traceback without secrets."""
+    if not log.isEnabledFor(logging.ERROR):
+        return
+    if error is not None:
+        text = mask_text("".join(traceback.format_exception(error))[-16_000:])
+    else:
+        stored = json.loads(end.error or "{}")
+        text = stored.get("traceback", "")
+        error = IsolatedError(f"{stored.get('type')}: {stored.get('message')}")
+        error.add_note(text)
+    path, line, function, _ = log.findCaller()
+    values, raised = (end.key, end.reason, attempt.handler.name), (type(error), error, error.__traceback__)
+    message = "run %s is dead: %s (handler %s)"
+    record = log.makeRecord(log.name, logging.ERROR, path, line, message, values, raised, function)
+    record.exc_text = text.rstrip()
+    in_run(attempt, sentry_scopes.log_death, partial(log.handle, record), error)
+
+
+def where_thread(ident: int, below: CodeType) -> TracebackType | None:
+    """Returns the stack of a running thread as a traceback, from the function that `below` has called."""
+    frames: list[FrameType] = []
+    frame = sys._current_frames().get(ident)  # noqa: SLF001 - there is no other way
+    while frame is not None and frame.f_code is not below:
+        frames.insert(0, frame)
+        frame = frame.f_back
+    return _as_traceback(frames)
+
+
+def where_task(task: asyncio.Task[Any]) -> TracebackType | None:
+    """Returns the coroutines of a waiting task as a traceback."""
+    frames: list[FrameType] = []
+    coroutine: Any = task.get_coro()
+    while (frame := getattr(coroutine, "cr_frame", None)) is not None:
+        frames.append(frame)
+        coroutine = coroutine.cr_await
+    return _as_traceback(frames)
+
+
+def _as_traceback(frames: list[FrameType]) -> TracebackType | None:
+    trace = None
+    for frame in reversed(frames):
+        trace = TracebackType(trace, frame, frame.f_lasti, frame.f_lineno or 0)
+    return trace
+
+
+def release(error: BaseException | None) -> None:
+    """Removes the tracebacks of an exception and its causes. They hold the local variables of the handler.
+
+    An exception is often part of a reference cycle, and an idle worker does not collect those. `traceback.clear_frames` is no
+    alternative, because it closes coroutines that are still in use.
+    """
+    todo, seen = [error], set()
+    while todo:
+        if (each := todo.pop()) is not None and id(each) not in seen:
+            seen.add(id(each))
+            BaseException.with_traceback(each, None)  # an assignment fails if the exception is a frozen dataclass
+            todo += [
+                each.__cause__,
+                each.__context__,
+                *(each.exceptions if isinstance(each, BaseExceptionGroup) else ()),
+            ]

@@ -1,0 +1,199 @@
+"""The code that runs in the process of isolated handlers. It loads the app once, and then runs one attempt after the other.
+
+The process receives its orders from the worker over a socket, as pickles. It answers in JSON, with the length before each
+message. It leads a separate session, so the worker can kill it together with all its child processes, and Ctrl-C in a terminal
+reaches only the worker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import faulthandler
+import io
+import json
+import math
+import os
+import pickle
+import random
+import signal
+import struct
+import sys
+import threading
+import time
+from contextlib import AsyncExitStack
+from contextvars import copy_context
+from dataclasses import fields, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.apps.load_app import load_app
+from rota.sched.apps.several_apps import picker
+from rota.sched.client import default
+from rota.sched.handlers.hooks import enter
+from rota.sched.member.heartbeat import Trust
+from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
+from rota.sched.store import open_store
+from rota.workers.attempts.attempt import Attempt
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.connection_pools import Pools
+from rota.workers.commits.group_commit import end_alone
+from rota.workers.processes.process_metrics import ProcessMetrics, of_app
+from rota.workers.processes.recycling import resident_memory
+from rota.workers.processes.worker_processes import begin_as_child
+from rota.workers.running.call_handler import Origin
+from rota.workers.running.context import RunContext
+from rota.workers.running.failure_log import release
+from rota.workers.runtime import event_loop, sentry_scopes
+from rota.workers.runtime.forks import separate_forks
+from rota.workers.runtime.run_threads import Threads
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Callable
+    from multiprocessing.connection import Connection
+
+    from rota.sched.apps.app import App
+    from rota.sched.member.settings import Settings
+    from rota.sched.model.attempts import End
+
+LENGTH = struct.Struct(">I")
+"""The length of a JSON message in bytes, which precedes the message."""
+REPORTED = ("completed", "committing", "kept", "superseded", "progress")
+"""The fields of an attempt that are reported to the worker as soon as they change, because the process may die at any time."""
+
+
+def order(attempt: Attempt) -> bytes:
+    """Serializes an attempt for the process of its handler. The delivery stays in the worker."""
+    values = {
+        f.name: getattr(attempt, f.name) for f in fields(attempt) if f.name not in {"handler", "pending", "variables"}
+    }
+    values["delivered"] = replace(attempt.delivered, delivery=None)
+    return pickle.dumps((attempt.handler.name, values))
+
+
+def live(
+    settings: Settings, connection: socket.socket, prepare: Callable[[], None] | None, metrics: Connection | None
+) -> None:
+    """The main function of the process. It calls `prepare` first, which sets up logging like in the worker.
+
+    metrics: the pipe for the app's metrics. None if the worker serves no metrics.
+    """
+    os.setsid()
+    begin_as_child()
+    faulthandler.enable()
+    for number in STOP_SIGNALS:
+        # Programs that a handler starts would inherit SIG_IGN, and then terminate() could not end them.
+        signal.signal(number, _leave_to_worker)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)  # the worker has blocked them for the start
+    separate_forks()
+    os.register_at_fork(after_in_child=partial(_forked, connection))
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True)  # a killed process does not flush its output
+    if prepare is not None:
+        prepare()
+    _Child(settings, connection).run(metrics)
+
+
+def _leave_to_worker(*_: object) -> None:
+    """Ignores a signal. A service manager may signal all processes, but only the worker reacts with a drain."""
+
+
+def _forked(connection: socket.socket) -> None:
+    """Closes the socket in a process that a handler has forked, so that the worker notices the end of the parent."""
+    if connection.fileno() < 0:  # the fork of a fork
+        return
+    os.close(connection.detach())
+
+
+class _Reporting(Attempt):
+    """An attempt that reports changes of its fields to the worker."""
+
+    report: Callable[[str, Any], None] | None = None
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        super().__setattr__(name, value)
+        if name in REPORTED and self.report is not None:
+            self.report(name, value)
+
+
+class _Child:
+    def __init__(self, settings: Settings, connection: socket.socket) -> None:
+        self._settings = settings
+        self._connection = connection
+        self._orders = connection.makefile("rb")
+        self._sending = threading.Lock()
+        self._store = open_store(settings.store)
+        default.use_store(settings.store)
+        self._pools = Pools(self._store, 1)
+        self._trust = Trust(math.inf)  # the worker watches the lease, and kills this process when it expires
+        self._trust.renewed(0.0)
+        self._metrics = ProcessMetrics(of_app)
+        self._loop = asyncio.Runner()
+        """Runs async handlers and the hooks of the worker."""
+
+    def run(self, metrics: Connection | None) -> None:
+        """Runs attempts until the worker closes the connection."""
+        stack = AsyncExitStack()
+        stack.callback(self._metrics.report)
+        stack.push_async_callback(self._pools.close)
+        with self._loop:
+            self._loop.get_loop().set_default_executor(Threads())
+            try:
+                app = load_app(self._settings.app)
+                variables = copy_context()
+                event_loop.run_in(self._loop, enter(stack, app.worker_hooks), variables)
+            except BaseException as error:  # noqa: BLE001 - a module and a hook may raise anything
+                self._send({"failed": f"{type(error).__name__}: {error}"})
+                return
+            enable_own_loggers()
+            if metrics is not None:
+                self._metrics.report_to(metrics)
+            self._send({"ready": True})
+            self._serve(app, Origin(variables, lambda _, coroutine: event_loop.run_in(self._loop, coroutine)))
+            event_loop.run_in(self._loop, stack.aclose(), variables)
+
+    def _serve(self, app: App, origin: Origin) -> None:
+        while True:
+            try:
+                name, fields = pickle.load(self._orders)  # noqa: S301 - written by `order`, in the worker
+            except EOFError:
+                return
+            if name in app.handlers:
+                self._send({"begun": True})
+                handler = picker(app)(app.handlers[name], fields["delivered"].queue)
+                end, facts = self._execute(_Reporting(handler=handler, **fields), origin)
+                memory = resident_memory() if self._settings.max_memory else 0
+                self._send({"end": end[2:], "sentry": facts, "memory": memory})
+                self._metrics.report_if_cheap()  # the next attempt may get this process killed
+            else:
+                self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
+
+    def _execute(self, attempt: _Reporting, origin: Origin) -> tuple[End, object]:
+        """Runs an attempt. Returns its end, and what Sentry knows of a run that dies.
+
+        The errors are judged in this process, because many exceptions cannot be pickled.
+        """
+        attempt.report = lambda name, value: self._send({"set": [name, value]})
+        attempt.variables = origin.copy()
+        try:
+            value, error = attempt.variables.run(self._call, attempt), None
+        except BaseException as raised:  # noqa: BLE001 - as any handler's
+            value, error = None, raised
+        attempt.over, attempt.returned, jitter = True, error is None, random.random()  # noqa: S311 - jitter
+        end = end_alone(
+            self._pools, attempt, judge(attempt, value, error, jitter, time.monotonic() - attempt.began), jitter
+        )
+        attempt.report = None  # a thread that the handler left behind may still use the context
+        release(error)
+        facts = attempt.variables.copy().run(sentry_scopes.exported) if end.dies else None
+        attempt.result = attempt.variables = None
+        return end, facts
+
+    def _call(self, attempt: Attempt) -> Any:
+        value = RunContext(attempt, self._pools, self._trust).call()
+        return event_loop.run_in(self._loop, value) if attempt.in_loop else value
+
+    def _send(self, message: dict[str, Any]) -> None:
+        body = json.dumps(message).encode()
+        with self._sending:
+            self._connection.sendall(LENGTH.pack(len(body)) + body)

@@ -1,0 +1,72 @@
+"""Runs an event loop in which handlers run.
+
+If a task or callback raises SystemExit or KeyboardInterrupt, asyncio stops the whole loop. A handler must not be able to do that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import traceback
+from contextvars import ContextVar, copy_context
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rota.sched.handlers.context import CURRENT
+from rota.sched.member.lifecycle import Interrupted
+from rota.workers.runtime.forks import end_fork
+
+if TYPE_CHECKING:
+    from collections.abc import Coroutine, Iterable
+    from contextvars import Context as Variables
+    from types import FrameType
+
+log = logging.getLogger("rota.workers.event_loop")
+
+T = TypeVar("T")
+
+_OF_WORKER = ContextVar("of_worker", default=False)
+"""True in the main task of the loop and in all that it starts. A callback from a plain thread does not have it."""
+
+
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Like `asyncio.run`, but the loop outlives the exits of handlers."""
+    with asyncio.Runner() as runner:
+        return run_in(runner, coroutine)
+
+
+def run_in(runner: asyncio.Runner, coroutine: Coroutine[Any, Any, T], variables: Variables | None = None) -> T:
+    """Runs a coroutine to its end. An exit in a task or callback of a handler ends only that task or callback.
+
+    variables: the context variables of the coroutine. Default: a copy of the caller's.
+    """
+    loop, pid = runner.get_loop(), os.getpid()
+    variables = copy_context() if variables is None else variables
+    variables.run(_OF_WORKER.set, True)
+    task = loop.create_task(coroutine, context=variables)
+    while True:
+        try:
+            return loop.run_until_complete(task)
+        except (SystemExit, KeyboardInterrupt) as error:
+            if os.getpid() != pid:
+                end_fork(error)
+            own = task.done() and not task.cancelled() and task.exception() is error
+            if own or isinstance(error, Interrupted) or _meant_for_worker(error, loop):
+                raise
+            log.warning("a task or callback of a handler raised %r", error)
+
+
+def _meant_for_worker(error: BaseException, loop: asyncio.AbstractEventLoop) -> bool:
+    """Whether an exit comes from outside of all runs: from a signal handler, or from a task that a worker hook has started."""
+    variables = variables_in(frame for frame, _ in traceback.walk_tb(error.__traceback__))
+    if variables is None:
+        return isinstance(loop, asyncio.BaseEventLoop)  # other loops, such as uvloop, never show their callback
+    return variables.get(_OF_WORKER, False) and variables.get(CURRENT) is None
+
+
+def variables_in(frames: Iterable[FrameType]) -> Variables | None:
+    """Returns the context variables of the task or callback that an event loop executes in these frames."""
+    for frame in frames:
+        if frame.f_code is asyncio.Handle._run.__code__:  # noqa: SLF001 - there is no other way
+            return frame.f_locals["self"]._context  # type: ignore[no-any-return]  # noqa: SLF001 - as above
+    return None
