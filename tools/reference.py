@@ -12,20 +12,28 @@ import inspect
 import re
 import sys
 import textwrap
+from collections import Counter
+from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import rota
 import rota.cli.main  # adds the commands to the app
 import rota.commands
+import rota.testing
 import typer.main
 from rota.cli.common import EXIT_CODES, app
 from rota.sched.base.durations import duration_text
+from rota.sched.base.ids import RunKey
+from rota.sched.client.reasons import Reason
 from rota.sched.client.redrive import Which
+from rota.sched.gateway.client import TIMEOUT
 from rota.sched.handlers.app import ScheduleOptions
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings
+from rota.sched.model.backfill import Gap
 from rota.sched.model.dead import DeadResult
+from rota.sched.model.declared_schedules import Applied
 from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
 from rota.sched.model.filters import JobKeywords, RunKeywords
 from rota.sched.model.request import Options
@@ -63,14 +71,44 @@ SHARED = {
 }
 """Options that many commands have."""
 
+
+class OptionGroup(NamedTuple):
+    """Options that several commands share. The page describes them once, and the commands link there."""
+
+    title: str
+    command: str
+    """The command whose help describes them. Another command keeps an option in its own list if its help differs."""
+    first: str
+    last: str
+
+
+GROUPS = (
+    OptionGroup("Filters", "rota dead", "--queue", "--until"),
+    OptionGroup("Job options", "rota submit", "--at", "--expect"),
+    OptionGroup("Member options", "rota scheduler", "--lease", "--log-level"),
+)
+SIBLINGS = {
+    "rota access revoke": "rota access allow",
+    "rota limits resume": "rota limits pause",
+    "rota limits set": "rota limits pause",
+    "rota limits unset": "rota limits pause",
+    "rota parked replay": "rota parked drop",
+    "rota redrive": "rota discard",
+    "rota resume": "rota pause",
+    "rota trigger": "rota pause",
+}
+"""Commands that link to another command for the options that both have."""
+Row = tuple[str, str]
+"""An option with its value, and its meaning."""
+
 CLI = """
 `rota` submits and inspects jobs, runs schedulers and workers, and checks the setup. Most commands need only `ROTA_STORE`.
 Options override environment variables, which [settings](settings.md) lists.
 
 - A job is given by its id, by a unique prefix of the id, or by the name of its schedule.
 - A run is written `JOB@TIME`, as `rota runs` and `rota dead` print it.
-- Durations are seconds, or text such as `90s`, `5m`, `26h` and `7d`.
-- Instants are RFC 3339 text, such as `2026-12-01T09:00:00+01:00`.
+- Durations (`D`) and times (`T`) have [several forms](../explanation/time.md#durations-and-times-as-text), such as `90s` and
+  `2026-12-01T09:00:00+01:00`.
 
 Output for people replaces control characters with visible ones such as `␛`, so that a job's name or error text cannot control your
 terminal. JSON output escapes them.
@@ -86,41 +124,84 @@ def commands(group: Any, path: str) -> Iterator[tuple[str, Any]]:
             yield f"{path} {name}", command
 
 
-def options(parameters: Iterable[Any]) -> str:
-    """A table of options and arguments."""
-    rows = []
+def rows(parameters: Iterable[Any]) -> list[Row]:
+    """The options and arguments of a command, without the common ones."""
+    found = []
     for each in parameters:
         value = each.metavar or each.name.upper()
         name = value if each.param_type_name == "argument" else each.opts[0] + (f" {value}" if not each.is_flag else "")
         default = f" Default: `{each.default}`." if each.show_default and each.default not in (None, False, "") else ""
         variable = f" Environment variable: `{each.envvar}`." if each.envvar else ""
-        rows.append((f"`{name}`", f"{each.help}{default}{variable}"))
-    return table(("Option", "Meaning"), rows)
+        if each.name not in SHARED:
+            found.append((name, f"{each.help}{default}{variable}"))
+    return found
+
+
+def options(found: Iterable[Row]) -> str:
+    """A list of options and arguments."""
+    return "\n".join(f"- `{name}`: {meaning}" for name, meaning in found)
+
+
+def flag(row: Row) -> str:
+    """An option without its value."""
+    return row[0].split()[0]
+
+
+def link(title: str) -> str:
+    """A link to a heading of the same page."""
+    return f"[{title}](#{title.lower().replace(' ', '-').replace('.', '')})"
+
+
+def rows_of_group(group: OptionGroup, command: Any) -> list[Row]:
+    """The options of a command from the first of a group to its last."""
+    found = rows(command.params)
+    flags = [flag(row) for row in found]
+    return found[flags.index(group.first) : flags.index(group.last) + 1]
+
+
+def command_entry(path: str, command: Any, groups: dict[str, list[Row]]) -> Iterator[str]:
+    """A command with its examples, its own options, and links to those that it shares."""
+    yield f"## {path}"
+    yield inspect.cleandoc(command.help)
+    yield fence("bash", textwrap.dedent(command.epilog.partition("\b\n")[2]))
+    own, lines = rows(command.params), []
+    for title, group in groups.items():
+        taken = [row for row in own if row in group]
+        if len(taken) > 1:
+            own = [row for row in own if row not in taken]
+            names = ", ".join(f"`{flag(row)}`" for row in taken)
+            if title in SIBLINGS.values():
+                lines.insert(0, f"- {names}: as for {link(title)}")
+            else:
+                lines.append(f"- {link(title)}: {'all' if len(taken) == len(group) else names}")
+    if common := [f"`{flag(SHARED[each.name])}`" for each in command.params if each.name in SHARED.keys() - {"json"}]:
+        lines.append(f"- {link('Connection')}: {', '.join(common)}")
+    yield "\n".join(filter(None, [options(own), *lines]))
 
 
 def cli_page() -> Iterator[str]:
     """From the Typer app."""
-    group: Any = typer.main.get_command(app)
-    found = dict(commands(group, "rota"))
+    root: Any = typer.main.get_command(app)
+    found = dict(commands(root, "rota"))
+    groups = {group.title: rows_of_group(group, found[group.command]) for group in GROUPS}
     yield "# Command line"
     yield CLI.strip()
-    purposes = {path: re.split(r"(?<=\.)\s", command.help)[0] for path, command in found.items()}
-    yield table(("Command", ""), [(f"[`{path}`](#{path.replace(' ', '-')})", text) for path, text in purposes.items()])
+    names = [f"[{path.removeprefix('rota ')}](#{path.replace(' ', '-')})" for path in found]
+    yield f"Commands: {', '.join(names)}."
     yield "## Common options"
-    yield "All commands have `--help` and `--json`. Most have some of the others."
-    yield table(("Option", "Meaning"), [(f"`{name}`", text) for name, text in SHARED.values()])
-    yield "These options stand before the command, as in `rota --debug jobs`:"
-    yield options(each for each in group.params if "completion" not in each.name)
+    yield "All commands have `--help` and `--json`. `--version` and `--debug` stand before the command: `rota --debug jobs`."
+    yield options([SHARED["json"], *rows(each for each in root.params if "completion" not in each.name)])
+    yield "Each command says which of the following options it takes."
+    yield "### Connection"
+    yield options(row for name, row in SHARED.items() if name != "json")
+    for title, group in groups.items():
+        yield f"### {title}"
+        yield options(group)
     yield "## Exit codes"
     yield table(("Code", "Meaning"), [(str(code), meaning) for code, meaning in EXIT_CODES.items()])
     for path, command in found.items():
-        yield f"## {path}"
-        yield inspect.cleandoc(command.help)
-        yield fence("bash", textwrap.dedent(command.epilog.partition("\b\n")[2]))
-        if own := [each for each in command.params if each.name not in SHARED]:
-            yield options(own)
-        shared = ", ".join(f"`{SHARED[each.name][0]}`" for each in command.params if each.name in SHARED)
-        yield f"[Common options](#common-options): {shared}"
+        sibling = {SIBLINGS[path]: rows(found[SIBLINGS[path]].params)} if path in SIBLINGS else {}
+        yield from command_entry(path, command, groups | sibling)
 
 
 # Settings.
@@ -128,11 +209,9 @@ def cli_page() -> Iterator[str]:
 SETTINGS = """
 Rota reads its settings from environment variables. Most have an option of the same name, which overrides the variable:
 `rota scheduler --lease 30s` overrides `ROTA_LEASE`. `rota config` prints the effective settings, without passwords.
+Durations have [several forms](../explanation/time.md#durations-and-times-as-text).
 
-Durations are seconds, or text such as `90s`, `5m`, `26h` and `7d`.
-
-An empty variable counts as not set, so a Compose file or a Kubernetes manifest can pass one. For example, a worker with an empty
-`ROTA_QUEUES` serves the queues of its handlers. Rota refuses an empty variable where its default would delete something:
+An empty variable counts as not set, except where its default would delete something:
 
 - A scheduler refuses an empty `ROTA_HISTORY_KEEP`.
 - `rota parked drop` with `--all` or `--reason` refuses an empty `ROTA_NAMESPACE`.
@@ -147,7 +226,7 @@ def settings_page() -> Iterator[str]:
     yield "# Settings"
     yield SETTINGS.strip()
     meanings = {field.name: field.doc for field in fields(source(Settings))}
-    rows = []
+    found = []
     for each in dataclasses.fields(Settings):
         default = (
             duration_text(each.default)
@@ -156,17 +235,17 @@ def settings_page() -> Iterator[str]:
             if each.default != ()
             else ""
         )
-        rows.append((f"`ROTA_{each.name.upper()}`", f"`{default}`" if default else "", meanings[each.name]))
-    yield table(("Variable", "Default", "Meaning"), rows)
+        found.append((f"`ROTA_{each.name.upper()}`", f"`{default}`" if default else "", meanings[each.name]))
+    yield table(("Variable", "Default", "Meaning"), found)
 
 
 # Python.
 
 PYTHON = """
-`import rota` gives these names. Importing it connects to nothing and reads no environment variables.
+`import rota` gives these names, and `__version__`. Importing it connects to nothing and reads no environment variables.
 
-In the signatures, a `Duration` is a number of seconds, a `timedelta`, or text such as `90s`, `5m`, `26h` and `7d`. `When` is the
-result of `at`, `after`, `cron` or `every`, and `Call` is the result of `handler.call(...)`.
+A `Duration` is a number of seconds, a `timedelta`, or [text](../explanation/time.md#durations-and-times-as-text) such as `90s`.
+`When` is the result of `at`, `after`, `cron` or `every`.
 """
 
 ERRORS = tuple(
@@ -177,12 +256,18 @@ ERRORS = tuple(
 VALUES = (
     Schedule,
     rota.JobRef,
+    RunKey,
+    rota.BatchMember,
     rota.DeadRun,
     Edited,
     PauseResult,
     Triggered,
     Cancelled,
     DeadResult,
+    rota.Backfilled,
+    Gap,
+    Applied,
+    Reason,
     JobView,
     rota.JobRow,
     rota.RunRow,
@@ -192,6 +277,7 @@ VALUES = (
     rota.DayRow,
     rota.StatusView,
     rota.Event,
+    rota.testing.Ran,
 )
 """Classes that users read and do not create."""
 SECTIONS: dict[str, tuple[Any, ...]] = {
@@ -201,6 +287,7 @@ SECTIONS: dict[str, tuple[Any, ...]] = {
     "Set the time": (rota.at, rota.after, rota.cron, rota.every, Schedule),
     "Submit and manage jobs": (rota.Call, rota.Client, rota.AsyncClient, rota.Submission),
     "Use only RabbitMQ": (rota.BrokerClient,),
+    "Test with `rota.testing`": (rota.testing.Sandbox,),
     "Results": VALUES[1:],
     "Errors": ERRORS,
 }
@@ -211,8 +298,19 @@ OPTIONS = {
     for each in (HandlerOptions, KeywordOptions, Options, ScheduleOptions, Which, JobKeywords, RunKeywords)
 }
 """Keyword arguments that several functions share."""
-INTERNAL = {"run", "invoke", "options", "delay", "filter", "over", "numbers", "to_json", "from_json"}
-"""Methods that users do not need."""
+HOMES: dict[Any, str] = {Options: "Client.submit", RunKeywords: "Client.runs", JobKeywords: "Client.jobs"}
+"""The method that spells out a set of keywords. All others link to it. A set comes before its subsets."""
+COMMON = ("target", "by", "reason", "dry_run", "per_second")
+"""Arguments that the methods of `Client` share. The page describes their most frequent meaning once."""
+ELSEWHERE = {rota.StatusView: "The result of `Client.status`. [Status](status.md) describes its keys."}
+"""Classes that another page describes."""
+DURATION = r'(?:in seconds, as a timedelta|as a number, a timedelta), or (?:as )?text such as "\w+"(?=\.)'
+"""The words with which docstrings explain a duration. The page does that once."""
+INTERNAL = {
+    *("run", "invoke", "options", "delay", "filter", "over", "numbers", "to_json", "from_json"),
+    *("rules", "default_key", "add", "stored", "title"),
+}
+"""Methods and properties that users do not need."""
 
 
 class Field(NamedTuple):
@@ -235,6 +333,7 @@ def source(thing: Any) -> Any:
 def code(node: Any) -> str:
     """An expression as it stands in the source, without the wrappers that only type checkers need."""
     text = ast.unparse(node).replace("'", '"').replace("PATIENCE", str(PATIENCE)) if node else ""
+    text = text.replace("TIMEOUT", str(TIMEOUT)).replace("float | str | timedelta", "Duration")
     text = text.replace("Listing[", "Iterator[")
     return re.sub(r"(?:Plan|Unpack)\[(.+)\]", r"\1", text.replace("_NOT_GIVEN", "None"))
 
@@ -273,12 +372,24 @@ def parameters(node: Any) -> Iterator[Field | str]:
         yield Field(f"**{given.kwarg.arg}", code(given.kwarg.annotation))
 
 
-def signature(name: str, node: Any) -> str:
-    """A call with all parameters. A long one has a line for each."""
-    given, returns = [str(each) for each in parameters(node)], code(getattr(node, "returns", None))
+def signature(title: str, node: Any) -> Iterator[str]:
+    """A call with its parameters, and a link for those that another method spells out. A long call has a line for each."""
+    name, given = title.rpartition(".")[2], [str(each) for each in parameters(node)]
+    rest = node.args.kwarg if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) else None
+    note = ""
+    for keywords, home in HOMES.items():
+        shared = [field._replace(default="None") for field in fields(source(keywords))]
+        if rest and set(map(str, shared)) <= set(given):
+            if title != home:
+                given = [each for each in given if each not in map(str, shared)]
+                given = [*(given[:-1] if given[-1:] == ["*"] else given), f"**{rest.arg}"]
+                note = f"`**{rest.arg}`: `{shared[0].name}` to `{shared[-1].name}` of {link(home)}."
+            break
+    returns = code(getattr(node, "returns", None))
     end = ")" if returns in {"", "None", "Any"} else f") -> {returns}"
     line = f"{name}({', '.join(given)}{end}"
-    return fence("py", line if len(line) <= 100 else "\n".join([f"{name}(", *(f"    {each}," for each in given), end]))
+    yield fence("py", line if len(line) <= 100 else "\n".join([f"{name}(", *(f"    {each}," for each in given), end]))
+    yield note
 
 
 def doc(node: Any) -> str:
@@ -295,10 +406,11 @@ def doc(node: Any) -> str:
         elif head in {"Args:", "Attributes:"}:
             parts.append(items(textwrap.dedent(rest)))
         elif head == "Raises:":
-            parts += [head, items(textwrap.dedent(rest))]
+            errors = items(textwrap.dedent(rest))
+            parts += [head, errors] if "\n- " in errors else [f"Raises {errors.removeprefix('- ')}"]
         else:
             parts.append(items(part, r"[a-z_]+"))
-    return "\n\n".join(parts)
+    return re.sub(DURATION, "as a `Duration`", "\n\n".join(parts))
 
 
 def items(lines: str, name: str = r"\S+") -> str:
@@ -314,13 +426,18 @@ def entry(thing: Any) -> Iterator[str]:
     """A function, or a class with its methods."""
     name, node = thing.__name__, source(thing)
     yield f"### {name}"
+    if thing in ELSEWHERE:
+        yield ELSEWHERE[thing]
+        return
     if thing in VALUES:
         shown = [field if thing is Schedule else field._replace(default="") for field in fields(node)]
-        yield fence("py", "\n".join(map(str, shown)))
+        alike = groupby(shown, lambda field: (field.kind, field.default))
+        lines = [Field(", ".join(field.name for field in group), *key) for key, group in alike]
+        yield fence("py", "\n".join(map(str, lines)))
     elif thing in ERRORS:
-        yield fence("py", f"class {name}({thing.__base__.__name__})")
+        yield fence("py", f"class {name}({', '.join(base.__name__ for base in thing.__bases__)})")
     elif thing not in BARE:
-        yield signature(name, node)
+        yield from signature(name, node)
     yield doc(node)
     if thing in VALUES and (described := [f"- `{field.name}`: {field.doc}" for field in fields(node) if field.doc]):
         yield "\n".join(described)
@@ -329,27 +446,54 @@ def entry(thing: Any) -> Iterator[str]:
 
 
 def members(cls: type) -> Iterator[str]:
-    """The public properties and methods of a class and its bases."""
+    """The public properties and methods of a class and its bases. An async twin, such as `asubmit`, stands with its method."""
     bodies = [source(each).body for each in reversed(cls.__mro__) if each.__module__.startswith("rota.")]
     named = [each for body in bodies for each in body if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef)]
     public = [each for each in named if each.name[0] != "_" and each.name not in INTERNAL and doc(each)]
     properties = [each for each in public if "property" in map(code, each.decorator_list)]
     if properties:
-        yield table(("Property", "Meaning"), [(f"`{each.name}`", " ".join(doc(each).split())) for each in properties])
-    for each in public:
-        if each not in properties:
-            yield f"#### {cls.__name__}.{each.name}"
-            yield signature(each.name, each)
-            yield doc(each)
+        yield "Properties:"
+        yield "\n".join(f"- `{each.name}`: {' '.join(doc(each).split())}" for each in properties)
+    methods = {each.name: each for each in public if each not in properties}
+    twins = {name: methods.pop(f"a{name}") for name in list(methods) if f"a{name}" in methods}
+    common = common_arguments(map(doc, methods.values())) if cls is rota.Client else []
+    if common:
+        yield "#### Common arguments"
+        yield "\n".join(common)
+    for name, each in methods.items():
+        yield f"#### {cls.__name__}.{name}"
+        yield from signature(f"{cls.__name__}.{name}", each)
+        yield without(common, doc(each))
+        if name in twins:
+            yield f"`a{name}`: {doc(twins[name])}"
+
+
+def common_arguments(docs: Iterable[str]) -> list[str]:
+    """The most frequent description of each argument in COMMON, as an item of a list."""
+    lines = Counter(line for text in docs for line in text.splitlines())
+    return [next(line for line, _ in lines.most_common() if line.startswith(f"- `{name}`: ")) for name in COMMON]
+
+
+def without(common: list[str], text: str) -> str:
+    """Replaces the descriptions of common arguments by one link. Sentences that a method adds to a description stay."""
+    lines = text.splitlines()
+    found = {at: item for at, line in enumerate(lines) for item in common if line.startswith(item)}
+    if not found:
+        return text
+    names = {at: item.split()[1].removesuffix(":") for at, item in found.items()}
+    for at, item in found.items():
+        more = lines[at].removeprefix(item)
+        lines[at] = f"- {names[at]}:{more}\n" if more else ""
+    lines = [line if at in found else f"{line}\n" for at, line in enumerate(lines)]
+    lines.insert(min(found), f"- {link('Common arguments')}: {', '.join(names.values())}\n")
+    return "".join(lines).rstrip()
 
 
 def python_page() -> Iterator[str]:
     """From signatures and docstrings."""
     yield "# Python"
     yield PYTHON.strip()
-    links = {
-        title: [f"[{each.__name__}](#{each.__name__.lower()})" for each in found] for title, found in SECTIONS.items()
-    }
+    links = {title: [link(each.__name__) for each in found] for title, found in SECTIONS.items()}
     yield "\n".join(f"- {title}: {', '.join(each)}" for title, each in links.items())
     for title, found in SECTIONS.items():
         yield f"## {title}"
@@ -367,7 +511,7 @@ def main() -> None:
     """Writes or checks all pages."""
     old = []
     for name, page in PAGES.items():
-        path, text = FOLDER / name, "\n\n".join([NOTE, *page()]) + "\n"
+        path, text = FOLDER / name, "\n\n".join([NOTE, *filter(None, page())]) + "\n"
         if "--check" not in sys.argv:
             path.write_text(text, encoding="utf-8")
         elif not path.exists() or path.read_text(encoding="utf-8") != text:

@@ -8,6 +8,8 @@ from itertools import takewhile
 from pathlib import Path
 
 import pytest
+import rota
+import rota.testing
 import typer.main
 from rota.cli.main import app
 
@@ -20,6 +22,12 @@ def test_the_generated_reference_is_up_to_date():
     build = [sys.executable, str(ROOT / "tools" / "reference.py"), "--check"]
     done = subprocess.run(build, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.parametrize("name", [*rota.__all__, *rota.testing.__all__])
+def test_the_python_reference_has_every_public_name(name):
+    page = (FOLDER / "python.md").read_text(encoding="utf-8")
+    assert (f"`{name}`" if name in {"Held", "When", "__version__"} else f"### {name}\n") in page
 
 
 def parse(command, words):
