@@ -164,7 +164,8 @@ def command_entry(path: str, command: Any, groups: dict[str, list[Row]]) -> Iter
     yield f"## {path}"
     yield inspect.cleandoc(command.help)
     yield fence("bash", textwrap.dedent(command.epilog.partition("\b\n")[2]))
-    own, lines = rows(command.params), []
+    own = rows(command.params)
+    lines: list[str] = []
     for title, group in groups.items():
         taken = [row for row in own if row in group]
         if len(taken) > 1:
@@ -302,7 +303,9 @@ HOMES: dict[Any, str] = {Options: "Client.submit", RunKeywords: "Client.runs", J
 """The method that spells out a set of keywords. All others link to it. A set comes before its subsets."""
 COMMON = ("target", "by", "reason", "dry_run", "per_second")
 """Arguments that the methods of `Client` share. The page describes their most frequent meaning once."""
-ELSEWHERE = {rota.StatusView: "The result of `Client.status`. [Status](status.md) describes its keys."}
+ELSEWHERE = {
+    rota.StatusView: "The result of `Client.status`. Its fields are the keys of [the status](status.md), except `why`."
+}
 """Classes that another page describes."""
 DURATION = r'(?:in seconds, as a timedelta|as a number, a timedelta), or (?:as )?text such as "\w+"(?=\.)'
 """The words with which docstrings explain a duration. The page does that once."""
