@@ -29,7 +29,6 @@ from rota.sched.base.ids import RunKey
 from rota.sched.client.reasons import Reason
 from rota.sched.client.redrive import Which
 from rota.sched.gateway.client import TIMEOUT
-from rota.sched.handlers.app import ScheduleOptions
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.backfill import Gap

@@ -164,7 +164,7 @@ class Context(Protocol):
         Args:
             raw: return a psycopg connection instead of an SQLAlchemy connection.
             checkpoint: commit the block together with this JSON value, and let the run go on. Later attempts find the value in
-                `last_checkpoint`, also after a redrive. It can have 60 kB, and cannot be None.
+                `last_checkpoint`, also after a redrive. It has the limit of `checkpoint`, and cannot be None.
 
         Raises:
             Superseded: the run was taken from this attempt, so nothing was committed.

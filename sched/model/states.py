@@ -44,6 +44,7 @@ TRANSITIONS: dict[str, tuple[tuple[str, ...], str]] = {
     "cancel": (("job", "waiting", "running", "retrying", "held"), "history:cancelled"),
     "expire": (("waiting", "retrying", "held"), "history:expired"),
     "disclaim": (("waiting", "retrying"), "dead"),
+    "unclaim": (("held", "waiting"), "job"),
     "redrive": (("dead",), "waiting"),
     "discard": (("dead",), "history:discarded"),
 }

@@ -63,7 +63,7 @@ def fill(client):
     members.end(dead, "dead", reason="halfway", error='{"attempt": 1, "type": "OSError", "message": "no"}')
     members.end(runs["ended"], "succeeded")
     client.submit(work.call("second"), key="document", on_conflict="replace")
-    client.run(client.store.limits(PauseLimit("one", 3600.0)))
+    client.run(client.store.limits(PauseLimit("one", None, "ann")))
     members.end(runs["paused"], "retry", redispatch=True)
     assert members.begin() == {}
     client.pause(ids["paused"], by="ann", reason="wait")
@@ -125,7 +125,7 @@ def check(client, ids):
     assert client.get(third.id).job["policy"] == {"after": ids["replaced"]}
     client.redrive("dead")
     client.resume(ids["paused"])
-    client.run(client.store.limits(PauseLimit("one", 0.0)))
+    client.run(client.store.limits(PauseLimit("one", 0, "")))
     client.submit(limited.call("beyond the limit"))
     members = Members(client)
     members.scheduler.sweep()

@@ -974,7 +974,7 @@ MUTATIONS = (
     Mutation(
         "crossing-replaced-job-is-retried",
         0,
-        (Edit("sched/store/common/on_conflict.py", "yield from store.mark(REPLACED, former, former, job.id)", "pass"),),
+        (Edit("sched/store/common/on_conflict.py", "yield from store.note_replaced(former, job.id)", "pass"),),
         (f"{CROSSINGS}[13864]",),
     ),
     Mutation(
@@ -1160,7 +1160,7 @@ MUTATIONS = (
     Mutation(
         "wait-overtakes-a-failure-after-the-block",
         12,
-        (Edit(TRANSACTION, "end.reason or GOES_ON", "end.reason"),),
+        (Edit(TRANSACTION, "goes_on=True", "goes_on=False"),),
         ("tests/store/test_sealed.py::test_the_end_of_each_handler_is_pending_but_only_a_result_can_be_lost",),
     ),
     Mutation(
@@ -1200,7 +1200,7 @@ MUTATIONS = (
     Mutation(
         "portion-without-fence",
         1,
-        (Edit(WORKING, "            )\n        return refused\n", "            )\n        return {}\n"),),
+        (Edit(WORKING, "end.result))\n        return refused\n", "end.result))\n        return {}\n"),),
         (WRITES + "test_a_portion_commits_with_its_checkpoint_under_the_fence[False-postgres]",),
     ),
     Mutation(
@@ -1224,7 +1224,7 @@ MUTATIONS = (
     Mutation(
         "redrive-finds-first-checkpoint",
         0,
-        (Edit(WORKING, "set request = excluded.request where", "set request = k.request where"),),
+        (Edit(WORKING, "set value = excluded.value where", "set value = c.value where"),),
         (REDRIVEN + "[postgres]",),
     ),
     Mutation(
@@ -1248,7 +1248,7 @@ MUTATIONS = (
     Mutation(
         "sql-redrive-finds-first-checkpoint",
         0,
-        (Edit(SQL_CHECKPOINTS, ".values(request=request)", ".values(request=rows[0][0])"),),
+        (Edit(SQL_CHECKPOINTS, ".values(value=text)", ".values(value=rows[0][0])"),),
         (REDRIVEN + "[sqlite]",),
     ),
     Mutation(
@@ -1351,7 +1351,7 @@ MUTATIONS = (
     Mutation(
         "needs-sql-does-not-wait-for-a-result",
         0,
-        (Edit(SQL_EDGES, '(result == NO_RESULT or reason == GOES_ON) and worker == "live"', "False"),),
+        (Edit(SQL_EDGES, '(result == NO_RESULT or goes_on) and worker == "live"', "False"),),
         (ON_SQLITE + "test_the_job_waits_for_a_result_that_follows_the_commit_unless_its_worker_dies",),
     ),
     Mutation(
@@ -1385,7 +1385,7 @@ MUTATIONS = (
     Mutation(
         "backfill-satisfies-expect",
         0,
-        (Edit("sched/store/postgres/upkeep/overdue.py", " and not {BACKFILLED}", ""),),
+        (Edit("sched/store/postgres/upkeep/overdue.py", " and backfill is null", ""),),
         (CONFORMANCE + "test_a_backfilled_success_does_not_satisfy_expect_even_after_a_redrive",),
     ),
 )

@@ -502,7 +502,7 @@ async def test_only_a_new_checkpoint_starts_the_count_of_lost_workers_again(work
 
 
 @on("sqlite")
-@pytest.mark.parametrize(("value", "message"), [(None, "is None"), ("x" * 60_000, "limit is 60000"), ({1}, "not JSON")])
+@pytest.mark.parametrize(("value", "message"), [(None, "is None"), ("x" * 65_536, "limit is 65536"), ({1}, "not JSON")])
 async def test_a_checkpoint_that_cannot_be_committed_is_refused(worker, value, message):
     with pytest.raises(UsageError, match=message):
         worker.begin()[0].transaction(checkpoint=value)
