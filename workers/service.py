@@ -43,7 +43,6 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
-from rota.sched.store.protocol import WorkerLimits
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
@@ -185,9 +184,7 @@ class Worker:
         self._queues = served_queues(app, parse_queues(settings.queues))
         self._weights = queue_weights(app, settings)
         self._store = open_store(settings.store)
-        if any("on_dead" in row.options for row in self._handler_rows()) and not getattr(
-            self._store, "reacts_to_deaths", False
-        ):
+        if any("on_dead" in row.options for row in self._handler_rows()) and not self._store.reacts_to_deaths:
             raise UsageError(
                 f"app {app.name} has an on_dead, which this store would never call: leave it out, or use another store"
             )
@@ -286,7 +283,7 @@ class Worker:
     async def announce(self, link: AsyncLink, member: int | None = None) -> None:
         """Announces this worker's handlers, limits and queues to the store. Logs handler names that other apps also use."""
         store, apps = self._store, self._app.apps
-        announce = partial(store.declare, member) if isinstance(store, WorkerLimits) else store.announce
+        announce = partial(store.declare, member)
         undeclared = set(self._queues) - queues_of(self._app)
         for app in apps:
             own = queues_of(app) | (undeclared if app is apps[0] else set())

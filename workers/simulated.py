@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict, deque
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.apps.several_apps import picker
 from rota.sched.base.ids import RunKey
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from rota.sched.apps.app import App
     from rota.sched.client.client import Client
     from rota.sched.model.attempts import Dispatch, End, Standing
-    from rota.sched.store.protocol import WorkerLimits
     from rota.workers.commits.connection_pools import Pools
 
 
@@ -82,7 +81,7 @@ class SimulatedWorker:
             for handler in app.handlers.values():
                 options = {name: value for name, value in handler.options.items() if self._limits or name != "limit"}
                 rows.append(HandlerRow(handler.name, app.name, handler.queue, handler.schema, options))
-            self._run(cast("WorkerLimits", self._store).declare(member, rows, self._queues_of(app)))
+            self._run(self._store.declare(member, rows, self._queues_of(app)))
 
     def beat(self) -> None:
         """Sends a heartbeat."""

@@ -48,7 +48,6 @@ def migrate(store: str | None, *, sql: bool) -> None:
     You can safely run this command again, and on several hosts at once.
     """
     from rota.sched.store import open_store  # noqa: PLC0415
-    from rota.sched.store.common.doctor import side_effects  # noqa: PLC0415
 
     opened = open_store(common.settings("store", store=store).store)
     if sql:
@@ -57,7 +56,7 @@ def migrate(store: str | None, *, sql: bool) -> None:
     else:
         version, url = opened.migrate(), opened.masked_url
         output.report({"store": url, "version": version}, f"{url} is at version {version}")
-        for warning in side_effects(opened):
+        for warning in opened.side_effects():
             output.complain(f"warning: {warning.text}: {warning.remedy}")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -11,11 +12,11 @@ from rota.cli.web.charts import Bar, bars
 from rota.cli.web.fields import filled, limit_of
 from rota.cli.web.formats import duration
 from rota.sched.base.durations import count_text
+from rota.sched.base.errors import UsageError
 from rota.sched.client.trends import minute_of
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.metrics import HOUR
 from rota.sched.model.trends import OTHERS, failed_share, queue_delays
-from rota.sched.store.protocol import KeptTrends
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -98,7 +99,7 @@ def _spark(kind: str, values: Sequence[float], label: str) -> Markup:
 async def queues(desk: Desk, _query: Mapping[str, str]) -> dict[str, Any]:
     """Queues, members and limits, which the status has, and the delays of the last hour."""
     client, charts = desk.client, []
-    if isinstance(client.store, KeptTrends):
+    with suppress(UsageError):  # the store keeps no trends
         now, reports = await client.run(client.store.trends("delays", 60 * HOUR))
         minute = int(minute_of(now))
         hours = queue_delays(reports, minute)

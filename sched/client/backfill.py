@@ -15,7 +15,7 @@ from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.ids import check_target
 from rota.sched.client.redrive import how_to_redrive
 from rota.sched.model.backfill import MOST_TICKS, UNKNOWN, Backfill, Backfilled
-from rota.sched.store.common.backfill import Backfilling, next_batch
+from rota.sched.store.common.backfill import next_batch
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -37,8 +37,6 @@ def backfilling(store: Store, how: Backfill, per_second: float | None, progress:
     check_flags(dry_run=how.dry, unknown=how.unknown)
     check_callback(progress, "progress")
     rate = how_to_redrive(how.by, None, per_second).per_second
-    if not isinstance(store, Backfilling):
-        raise UsageError("this store cannot backfill: submit a job for each missed tick")
     statements, how = cast("Statements", store), how._replace(spacing=1 / rate if rate else 0.0)
     found = yield from _walk(statements, how._replace(dry=True))
     if how.dry:

@@ -37,8 +37,6 @@ PAUSE = 0.05
 """The longest pause between two batches of a redrive with a rate, in seconds. It leaves room for other work in the store."""
 SLOWEST, FASTEST = 0.00001, 1_000_000
 """The limits of a rate, in runs per second."""
-BASIC_FILTERS = frozenset({"queue", "handler", "tenant", "error", "cause", "since", "until"})
-"""The filters that every store applies to a redrive. A store that applies more names them all in its `dead_filters`."""
 
 
 class Which(RunKeywords, total=False):
@@ -68,7 +66,7 @@ def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **whi
 
 def check_supported(store: Store, which: Mapping[str, Any]) -> None:
     """Raises UsageError for a filter that the store would ignore in a redrive or discard."""
-    for name in RUN_FILTERS.keys() - getattr(store, "dead_filters", BASIC_FILTERS):
+    for name in RUN_FILTERS.keys() - store.dead_filters:
         if which.get(name) is not None:
             raise UsageError(f"this store cannot select dead runs by {name}: list them with `rota dead`, and name them")
 

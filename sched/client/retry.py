@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client import plans
 from rota.sched.client.targets import naming
 from rota.sched.model.results import is_spoiled
-from rota.sched.store.optional import NO_EARLY_RETRIES
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
@@ -23,16 +22,13 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     The request names the attempt that each run has last begun. So if it is sent again after a lost answer, it does not cut short the
     wait after a later attempt.
     """
-    retry_now = getattr(store, "retry_now", None)
-    if retry_now is None:
-        raise UsageError(NO_EARLY_RETRIES)
     job, tick = yield from naming(store, str(target) if isinstance(target, RunKey) else target)
     view: JobView = yield store.show(job, tick, 1)
     name = f"{short(view.id)}@{tick}" if tick else short(view.id)
     begun = {run["scheduled_for"]: run["begun_at"] for run in view.runs if run["state"] == "retrying"}
     if not begun:
         raise Refused(f"{name} does not wait for a retry: {_instead(view, name, of_run=tick is not None)}")
-    ticks: list[str] = yield from plans.surely(lambda again: retry_now(view.id, begun, repeated=again))
+    ticks: list[str] = yield from plans.surely(lambda again: store.retry_now(view.id, begun, repeated=again))
     if not ticks:
         raise Refused(f"{name} has started or ended meanwhile: see `rota show {name}`")
     return [RunKey(view.id, each) for each in sorted(ticks)]

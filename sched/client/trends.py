@@ -6,9 +6,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.errors import UsageError
 from rota.sched.model.trends import handler_figures
-from rota.sched.store.protocol import KeptTrends
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -25,8 +23,6 @@ def minute_of(now: str) -> float:
 
 def counted(store: Store) -> Plan[Callable[[], list[HandlerFigures]]]:
     """Reads the handlers that workers have announced or counted. Returns the function that adds up their figures."""
-    if not isinstance(store, KeptTrends):
-        raise UsageError("this store does not keep the figures of handlers: read the metrics of the workers")
     reports: list[Mapping[str, Any]]
     now, reports = yield store.trends("handlers", 86_400)
     known = yield store.handlers()

@@ -35,7 +35,6 @@ from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
-from rota.sched.store.protocol import MemberFigures
 from rota.sched.store.values import Swept
 
 if TYPE_CHECKING:
@@ -95,7 +94,7 @@ class Scheduler:
         )
         self._depths = Depths(min(QUIET_SECONDS, settings.reconcile_after / 4))
         self._waiters: Waiters | None = None
-        if getattr(self._store, "keeps_needs", False):
+        if self._store.keeps_needs:
             able: Any = self._store
             self._waiters = Waiters(able, self._command_link, self._settled)
             able.on_waiters = self._waiters.watch
@@ -235,11 +234,8 @@ class Scheduler:
             log.warning("cannot read the lengths of recent runs: %s", error)
 
     async def _run_lengths(self) -> dict[str, float | None]:
-        if isinstance(self._store, MemberFigures):
-            live = await self._command_link.run(self._store.figures())
-            return {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
-        view = await self._command_link.run(self._store.status())
-        return {queue["name"]: queue["run_s"] for queue in view.queues}
+        live = await self._command_link.run(self._store.figures())
+        return {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
 
     async def _sweep(self) -> None:
         """Finds dead members, and the runs that lost their worker or their message."""

@@ -14,26 +14,35 @@ from rota.sched.store.common.describe import describe
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import add_waits, change_limits
 from rota.sched.store.common.pauses import Pausing, change_circuit, resume_keys
+from rota.sched.store.common.regate import Progress
 from rota.sched.store.common.waiters import progress
 from rota.sched.store.optional import (
+    Backfilling,
+    DeadFilters,
     Declarations,
     EarlyRetries,
     Events,
     HeldChanges,
+    KeptTrends,
     ListHints,
+    MemberFigures,
     Needs,
     Notifications,
     OnDead,
+    SideEffects,
     SqlConnections,
+    WorkerLimits,
 )
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.edits import Change
+    from rota.sched.model.gates import StoredLimit
+    from rota.sched.model.groups import HeldGroup
     from rota.sched.model.limits import LimitChange
     from rota.sched.model.names import HandlerRow
     from rota.sched.store.views import Row
@@ -46,7 +55,21 @@ class Statements(Changing, Pausing, Protocol):
 
 
 class BaseStore(
-    Notifications, HeldChanges, EarlyRetries, ListHints, Declarations, OnDead, Needs, Events, SqlConnections
+    Notifications,
+    HeldChanges,
+    EarlyRetries,
+    ListHints,
+    Declarations,
+    OnDead,
+    Needs,
+    Backfilling,
+    DeadFilters,
+    KeptTrends,
+    WorkerLimits,
+    MemberFigures,
+    SideEffects,
+    Events,
+    SqlConnections,
 ):
     """The base class of stores. It has none of the optional capabilities."""
 
@@ -87,6 +110,30 @@ class BaseStore(
         """Whether the attempt with this fence still has its run."""
         rows = yield from self.rows("run", Filter(job=key.job_id, tick=key.scheduled_for))
         return any(row["state"] == "running" and row["fence"] == fence for row in rows)
+
+    def named_limits(self: Statements, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+        """The limits with these names, as far as they exist. By default, this reads all limits."""
+        return {name: limit for name, limit in (yield from self.known_limits()).items() if name in names}
+
+    @staticmethod
+    def regating() -> Steps[Progress | None]:
+        """By default, a store makes no pass over its held runs. It renews the gates of a run when that has its turn."""
+        yield from ()
+        return None
+
+    @staticmethod
+    def note_regating(progress: Progress | None) -> Steps[None]:  # noqa: ARG004 - for overrides
+        yield from ()
+
+    @staticmethod
+    def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:  # noqa: ARG004 - as above
+        yield from ()
+        return Progress()
+
+    @staticmethod
+    def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:  # noqa: ARG004 - as above
+        yield from ()
+        return set()
 
     def withdraw_groups(self: Statements, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG002 - for overrides
         """Makes published runs pass their limits again, because one key is paused. By default, all runs of the limit."""

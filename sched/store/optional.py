@@ -1,4 +1,7 @@
-"""Capabilities that a store need not have. Each method has the default for a store without the capability."""
+"""Capabilities that a store need not have. A store says that it lacks one by keeping the defaults here.
+
+A default either does the work in a slower way, or refuses with a remedy. So callers never have to find out what a store has.
+"""
 
 # ruff: noqa: ARG002 - stores that have a capability need the arguments
 
@@ -19,15 +22,18 @@ if TYPE_CHECKING:
     import sqlalchemy as sa
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
+    from rota.sched.model.backfill import Fill, Recorded
     from rota.sched.model.held import HeldRun
+    from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.store.user_writes import Patience, Write
-    from rota.sched.store.views import RowKind
+    from rota.sched.store.views import Check, RowKind
+    from rota.sched.timing.schedule import Schedule
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
 
 _NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction(), ctx.write and `connection`, or use an SQL store"
-NO_EARLY_RETRIES = "this store cannot start a retry early: wait for it, or cancel the run and submit its job again"
+_NO_BACKFILLS = "this store cannot backfill: submit a job for each missed tick"
 
 
 class Notifications(Protocol):
@@ -71,7 +77,9 @@ class EarlyRetries(Protocol):
 
         begun: the `begun_at` of each run by its tick. A run that has begun again since stays as it is.
         """
-        raise UsageError(NO_EARLY_RETRIES)
+        raise UsageError(
+            "this store cannot start a retry early: wait for it, or cancel the run and submit its job again"
+        )
 
 
 class ListHints(Protocol):
@@ -131,6 +139,68 @@ class Needs(Protocol):
 
     on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
     """A scheduler sets this. `listen` calls it with the ids of jobs that have got members."""
+
+
+class Backfilling(Protocol):
+    """Backfills (`sched/store/common/backfill.py`). The store's claims also have to let live ticks go first (`planning.Beside`)."""
+
+    def recorded(self, job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
+        """The runs of a job from tick `first` to `last`, and the last skipped series that begins earlier, all in one snapshot.
+
+        With `glance`, it may leave out the runs that ended before `first`.
+        """
+        raise UsageError(_NO_BACKFILLS)
+
+    def kept_seconds(self) -> Steps[float | None]:
+        """How long the store keeps ended runs. None if it has never dropped any."""
+        raise UsageError(_NO_BACKFILLS)
+
+    def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
+        """Adds runs to a locked schedule, and wakes the schedulers. They dispatch each run at its `ready_at`."""
+        raise UsageError(_NO_BACKFILLS)
+
+
+class DeadFilters(Protocol):
+    """A client refuses any other filter for a redrive or discard, so a store that does not know one never takes too much."""
+
+    dead_filters: frozenset[str] = frozenset({"queue", "handler", "tenant", "error", "cause", "since", "until"})
+
+
+class KeptTrends(Protocol):
+    """The figures that workers have counted for each handler and queue (`rota.sched.model.trends`)."""
+
+    def trends(self, part: str, seconds: float) -> Transaction[tuple[str, list[Mapping[str, Any]]]]:
+        """The store's time, and `stats["trends"]` of each worker that is live or has ended within the last `seconds`.
+
+        The caller needs only the keys `app` and `part`.
+        """
+        raise UsageError("this store does not keep the figures of handlers: read the metrics of the workers")
+
+
+class WorkerLimits(Protocol):
+    """The limits of all live workers count, and the stricter number of each. Without this, the last `announce` decides."""
+
+    def declare(
+        self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+    ) -> Transaction[list[Clash]]:
+        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
+        return cast("Transaction[list[Clash]]", cast("Any", self).announce(handlers, queues))
+
+
+class MemberFigures(Protocol):
+    """A scheduler with a backlog learns from these how long runs take. The default reads the whole `status`."""
+
+    @transaction(reads=True)
+    def figures(self) -> Steps[list[Mapping[str, Any]]]:
+        """The `stats` of the live members' last heartbeats. The caller needs only `run_s`."""
+        view = yield from cast("Any", self).status().steps()
+        return [{"run_s": {queue["name"]: queue["run_s"] for queue in view.queues if queue["run_s"] is not None}}]
+
+
+class SideEffects(Protocol):
+    def side_effects(self) -> list[Check]:
+        """Warnings about what the store's schema does to the user's own tables."""
+        return []
 
 
 class Events(Protocol):
@@ -226,3 +296,8 @@ class SqlConnections(Protocol):
         Also checks `error`, which was raised earlier, inside the transaction that is open on `connection`.
         """
         raise UsageError(_NO_SQL)
+
+
+def lacks(store: object, capability: type) -> bool:
+    """Whether a store has kept all defaults of a capability. The conformance suite then skips its tests."""
+    return all(getattr(type(store), name) == getattr(capability, name) for name in vars(capability) if name[0] != "_")

@@ -19,9 +19,21 @@ A run that has limits is `held` until each of them has room. `fire` then starts 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from rota.sched.store.optional import Events, Notifications, SqlConnections
+from rota.sched.store.optional import (
+    Backfilling,
+    DeadFilters,
+    Events,
+    KeptTrends,
+    MemberFigures,
+    Needs,
+    Notifications,
+    OnDead,
+    SideEffects,
+    SqlConnections,
+    WorkerLimits,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -100,6 +112,11 @@ class Requests(Protocol):
         - Conflict: the update was meant for another version of the job.
         - Refused: an extra run is not possible, because the job runs only once or must not overlap a run that is still alive.
         """
+
+    def retry_now(
+        self, job_id: str, begun: Mapping[str, str | None], *, repeated: bool = False
+    ) -> Transaction[list[str]]:
+        """Ends the wait of retrying runs, and returns their ticks (`EarlyRetries`)."""
 
     def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
         """The same as `change`, for an update or a cancel in the caller's transaction (`run_on`)."""
@@ -219,38 +236,6 @@ class Names(Protocol):
         """
 
 
-@runtime_checkable
-class KeptTrends(Protocol):
-    """An optional capability: the store returns what workers have counted for each handler and queue (`rota.sched.model.trends`)."""
-
-    def trends(self, part: str, seconds: float) -> Transaction[tuple[str, list[Mapping[str, Any]]]]:
-        """The store's time, and `stats["trends"]` of each worker that is live or has ended within the last `seconds`.
-
-        The caller needs only the keys `app` and `part`.
-        """
-
-
-@runtime_checkable
-class WorkerLimits(Protocol):
-    """An optional capability: the store knows which workers declare a limit. Without it, the last `announce` decides.
-
-    The limits of all live workers count, and the stricter number of each (`rota.sched.model.declarations`).
-    """
-
-    def declare(
-        self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
-    ) -> Transaction[list[Clash]]:
-        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
-
-
-@runtime_checkable
-class MemberFigures(Protocol):
-    """An optional capability. Without it, a scheduler with a backlog reads the whole `status` to learn how long runs take."""
-
-    def figures(self) -> Transaction[list[Mapping[str, Any]]]:
-        """The `stats` of the live members' last heartbeats."""
-
-
 class Duties(Protocol):
     """Background work that one scheduler does for all."""
 
@@ -311,6 +296,14 @@ class Store(
     Notifications,
     Events,
     SqlConnections,
+    KeptTrends,
+    WorkerLimits,
+    MemberFigures,
+    OnDead,
+    Needs,
+    Backfilling,
+    DeadFilters,
+    SideEffects,
     Protocol,
 ):
     """All roles, the links that run their transactions, and schema migrations."""

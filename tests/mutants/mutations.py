@@ -877,7 +877,7 @@ MUTATIONS = (
     Mutation(
         "held-runs-keep-old-limits",
         0,
-        (Edit("sched/store/common/regate.py", "if regated and isinstance(store, Regating):", "if False:"),),
+        (Edit("sched/store/common/regate.py", "if regated:", "if False:"),),
         (CONFORMANCE + "test_old_and_new_runs_fare_alike_in_the_rename_of_a_paused_limit",),
     ),
     Mutation(

@@ -3,10 +3,19 @@
 from contextlib import closing
 
 import pytest
-from rota import App, Context, UsageError, testing
+from rota import App, Context, UsageError, every, testing
 from rota.sched.store import conformance
 from rota.sched.store.conformance.sql import SqlTestbed
-from rota.sched.store.optional import Events, Notifications, SqlConnections
+from rota.sched.store.optional import (
+    Backfilling,
+    Events,
+    KeptTrends,
+    MemberFigures,
+    Notifications,
+    SqlConnections,
+    WorkerLimits,
+    lacks,
+)
 from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.sql.store import SqlStore
 
@@ -52,6 +61,21 @@ def test_shared_transactions_are_refused(sandbox):
         sandbox.client.submit(second.call(), connection=object())
     sandbox.client.submit(writes.call())
     assert "cannot share a transaction" in str(sandbox.run_due()[0].error)
+
+
+def test_the_defaults_refuse_with_a_remedy_or_do_the_work_in_another_way(monkeypatch):
+    optional = (Backfilling, KeptTrends, MemberFigures, WorkerLimits)
+    monkeypatch.setattr(testing, "SandboxStore", without(*optional, base=SandboxStore))
+    with testing.Sandbox(app) as sandbox:
+        client = sandbox.client
+        assert all(lacks(client.store, each) for each in optional)
+        client.submit(second.call(), every("1h", start="2020-01-01T00:00:00Z"), name="hourly")
+        with pytest.raises(UsageError, match="cannot backfill"):
+            client.backfill("hourly", "2020-01-01", "2020-01-01")
+        with pytest.raises(UsageError, match="does not keep the figures"):
+            client.handler_figures()
+        assert client.run(client.store.figures()) == [{"run_s": {}}]
+        assert [run.outcome for run in sandbox.advance("1h")] == ["succeeded"]
 
 
 @pytest.mark.parametrize("kind", [SqlStore, without(Events)])

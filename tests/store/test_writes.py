@@ -469,7 +469,9 @@ async def test_only_a_committed_checkpoint_survives_a_redrive_and_none_survives_
         link = place.store.async_link("test")
         await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
         await link.close()
-        return place.sql(f"select count(*) from {'rota.key' if place.engine.name == 'postgresql' else 'rota_key'}")[0]
+        return place.sql(
+            f"select count(*) from {'rota.checkpoint' if place.engine.name == 'postgresql' else 'rota_checkpoint'}"
+        )[0]
 
     (ctx,), house = worker.begin(), worker.house
     for value in ("first", "é" * 29_000):

@@ -9,7 +9,6 @@ from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overvie
 from rota.sched.model.circuit import key_row
 from rota.sched.model.gates import JOB, SWEPT
 from rota.sched.model.groups import gates_in
-from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.regate import without_outdated
 from rota.sched.store.views import Filter
 
@@ -56,9 +55,9 @@ def limits_of(
     """Adds the limits that these gates name to `known`, and the rows of their keys."""
     found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
     if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():
-        found |= yield from find_limits(store, names)
+        found |= yield from store.named_limits(names)
     if names := {key_row(name, key) for name, key in named if name in found and SWEPT in found[name].state}:
-        found |= yield from find_limits(store, names)
+        found |= yield from store.named_limits(names)
     return found
 
 

@@ -7,50 +7,28 @@ a run that the snapshot has as dead. A dry run locks nothing.
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from datetime import datetime
 from itertools import islice
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import RunKey, short
 from rota.sched.model import backfill as rules
-from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled, Fill, Recorded
+from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.run import shifted
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.optional import Backfilling
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from rota.sched.model.access import Sender
     from rota.sched.store.common.changes import StoredJob
     from rota.sched.store.views import Row, RowKind
     from rota.sched.timing.schedule import Schedule
-
-
-@runtime_checkable
-class Backfilling(Protocol):
-    """The statements of a store that can backfill. Its claims also have to let live ticks go first (`planning.Beside`)."""
-
-    @abstractmethod
-    def recorded(self, job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
-        """The runs of a job from tick `first` to `last`, and the last skipped series that begins earlier, all in one snapshot.
-
-        With `glance`, it may leave out the runs that ended before `first`.
-        """
-
-    @abstractmethod
-    def kept_seconds(self) -> Steps[float | None]:
-        """How long the store keeps ended runs. None if it has never dropped any."""
-
-    @abstractmethod
-    def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
-        """Adds runs to a locked schedule, and wakes the schedulers. They dispatch each run at its `ready_at`."""
 
 
 class Statements(Backfilling, Finding, Protocol):

@@ -5,10 +5,10 @@ from __future__ import annotations
 from abc import abstractmethod
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.model.declarations import Fleet, declarations, declare, declared_limits, with_declarations
-from rota.sched.store.common.regate import Regating, next_portion, store_limits
+from rota.sched.store.common.regate import ChangingLimits, next_portion, store_limits
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -18,8 +18,7 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
 
 
-@runtime_checkable
-class Declaring(Regating, Protocol):
+class Declaring(ChangingLimits, Protocol):
     """The statements of a store that knows which workers declare a limit."""
 
     @abstractmethod

@@ -19,11 +19,6 @@ LATE_EVENT = 60.0
 """`rota doctor` warns if an event has waited for longer than this many seconds."""
 
 
-def side_effects(store: object) -> list[Check]:
-    """Warnings about what the schema of a store does to the user's own tables. Only that of Postgres can do anything."""
-    return getattr(store, "side_effects", list)()
-
-
 def clash_checks(clashes: Iterable[Clash]) -> list[Check]:
     """Checks whether apps have handlers of the same name."""
     remedy = "a name expires half an hour after its app's last worker announced it"

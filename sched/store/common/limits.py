@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 from rota.sched.base.errors import NotFound
 from rota.sched.model.limits import EnforceLimits, announced, changed
 from rota.sched.store.common.admission import COUNTED, Admitting, add_waits, limits_in_use, next_turns
-from rota.sched.store.common.find_limits import find_limits
-from rota.sched.store.common.regate import ChangingLimits, Regating, next_portion, store_limits
+from rota.sched.store.common.regate import ChangingLimits, next_portion, store_limits
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -33,11 +32,10 @@ def change_limits(store: Limiting, change: LimitChange | None) -> Steps[list[Row
     if isinstance(change, EnforceLimits):
         yield from store.lock_turns()
         yield from store.withdraw(None)
-        if isinstance(store, Regating):
-            yield from next_portion(store)
+        yield from next_portion(store)
     else:
         now = yield from store.lock_turns()
-        known = yield from find_limits(store, [change.name])
+        known = yield from store.named_limits([change.name])
         try:
             old, new = known.get(change.name), changed(known, change, now)
         except NotFound:  # the error suggests other names

@@ -12,7 +12,6 @@ from rota.sched.model.circuit import KEY_ROW, circuit_of, key_row
 from rota.sched.model.gates import SWEPT
 from rota.sched.model.groups import gates_in
 from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed
-from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.limits import Limiting
 from rota.sched.store.common.regate import store_limits
 
@@ -37,7 +36,7 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
     """Carries out a report, or the pause or resume of one key."""
     now, name, key = (yield from store.lock_turns()), change.name, change.key
     row_name = name if key is None else key_row(name, key)
-    known = yield from find_limits(store, {name, row_name})
+    known = yield from store.named_limits({name, row_name})
     if name not in known and isinstance(change, ReportOutcomes):
         return  # the limit was removed meanwhile
     limit = known.get(name) or changed((yield from store.known_limits()), PauseLimit(name, 0, ""), now)

@@ -8,14 +8,12 @@ portion in each transaction. Their pass begins after the change is committed, so
 from __future__ import annotations
 
 import json
-from abc import abstractmethod
-from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from rota.sched.model.gauge import with_new_rates
-from rota.sched.store.common.find_limits import NamedLimits
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
     from datetime import datetime
 
     from rota.sched.model.admission import HeldGroup
@@ -38,7 +36,7 @@ class Progress(NamedTuple):
 
 
 class ChangingLimits(Protocol):
-    """The statements with which every store changes limits."""
+    """The statements with which a store changes limits. `BaseStore` has defaults for all but the first four."""
 
     def clock(self) -> Steps[datetime]:
         """The store's time."""
@@ -55,27 +53,21 @@ class ChangingLimits(Protocol):
         These are the runs of the limit `name`, and those that were published before a limit applied to them.
         """
 
+    def named_limits(self, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+        """The limits with these names, as far as they exist."""
 
-@runtime_checkable
-class Regating(ChangingLimits, NamedLimits, Protocol):
-    """The statements of a store that renews the gates of held runs. Other stores do so when a run has its turn."""
-
-    @abstractmethod
     def regating(self) -> Steps[Progress | None]:
         """The progress of the pass. None if all gates are up to date."""
 
-    @abstractmethod
     def note_regating(self, progress: Progress | None) -> Steps[None]:
         """Stores the progress of the pass."""
 
-    @abstractmethod
     def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
         """Renews the gates of the held runs among the next `most`, in the order of their keys. One without gates becomes ready.
 
         In the result, `after` is None at the end of the runs, and `again` says that it had to skip a locked run.
         """
 
-    @abstractmethod
     def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
         """The limits of those groups in which one of the next runs has gates that are out of date."""
 
@@ -90,7 +82,7 @@ def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Map
         yield from store.withdraw(name)
     if regated and not changed:
         yield from store.withdraw(None)
-    if regated and isinstance(store, Regating):
+    if regated:
         yield from store.regate(None, PORTION)
         yield from request_pass(store)
 
@@ -107,13 +99,13 @@ def _rules(limit: StoredLimit) -> object:
     return {**limit.code, "except": None}, limit.own, limit.state.get("until")
 
 
-def request_pass(store: Regating) -> Steps[None]:
+def request_pass(store: ChangingLimits) -> Steps[None]:
     """Has the schedulers pass over all held runs. A pass that has begun ends first, so frequent changes starve no run."""
     progress = (yield from store.regating()) or Progress()
     yield from store.note_regating(progress._replace(again=True))
 
 
-def next_portion(store: Regating) -> Steps[bool]:
+def next_portion(store: ChangingLimits) -> Steps[bool]:
     """Continues the pass, if there is one. Returns whether it is in the middle of the runs. The caller has locked the turns."""
     progress = yield from store.regating()
     if progress is None:
@@ -126,12 +118,12 @@ def next_portion(store: Regating) -> Steps[bool]:
     return after is not None
 
 
-def without_outdated(store: object, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
+def without_outdated(store: ChangingLimits, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
     """Leaves out the groups that the pass has yet to reach, because their runs would use up turns without starting.
 
     A group also waits if such a group has an older run with one of its gates. Of the others, only the runs that were checked count.
     """
-    if not (groups and isinstance(store, Regating) and (yield from store.regating())):
+    if not (groups and (yield from store.regating())):
         return list(groups)
     checked = [group._replace(held=min(group.held, max(2, PORTION // len(groups)))) for group in groups]
     outdated = yield from store.outdated({group: group.held for group in checked})

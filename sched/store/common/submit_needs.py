@@ -72,9 +72,9 @@ def submit_jobs(
     return Transaction("submit", lambda: _Submit(able, repeated, own_transaction).all(jobs), pinned=True)
 
 
-def keeping_needs(store: object) -> Any:
+def keeping_needs(store: Any) -> Any:
     """Returns the store. Raises UsageError if it cannot keep jobs waiting for others."""
-    if not getattr(store, "keeps_needs", False):
+    if not store.keeps_needs:
         raise UsageError("this store cannot keep a job waiting for others: leave out needs, or use a store of Rota")
     return store
 

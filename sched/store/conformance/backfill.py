@@ -14,7 +14,8 @@ from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.limits import SetLimit
 from rota.sched.model.policy import NO_POLICY, Policy, policy
 from rota.sched.model.run import shifted
-from rota.sched.store.common.backfill import Backfilling, next_batch
+from rota.sched.store.common.backfill import next_batch
+from rota.sched.store.optional import Backfilling, lacks
 from rota.sched.timing.plan import series_end
 from rota.sched.timing.schedule import every
 
@@ -75,7 +76,7 @@ class _Outage:
 
 @pytest.fixture
 def outage(house: House) -> _Outage:
-    if not isinstance(house.store, Backfilling):
+    if lacks(house.store, Backfilling):
         pytest.skip("this store cannot backfill")
     return _Outage(house)
 

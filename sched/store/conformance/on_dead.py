@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from rota.sched.model.attempts import End
@@ -14,20 +14,19 @@ from rota.sched.model.states import LOSSES_LIMIT
 if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun
     from rota.sched.store.conformance.testbed import House
-    from rota.sched.store.protocol import WorkerLimits
     from rota.sched.store.views import Row
 
 
 def _declare(house: House, *, name: str = "send", app: str = "shop", queue: str = "mail", **on_dead: str) -> int:
     """Lets a new worker declare a handler. The keywords `own` and `whole` name the `on_dead` of the handler and of its app."""
-    if not getattr(house.store, "reacts_to_deaths", False):
+    if not house.store.reacts_to_deaths:
         pytest.skip("the store has no on_dead")
     to = {
         "app" if whose == "whole" else whose: {"handler": handler, "queue": queue, "parameter": "dead"}
         for whose, handler in on_dead.items()
     }
     worker, row = house.join("worker"), HandlerRow(name, app, queue, {}, {"on_dead": to} if to else {})
-    house.run(cast("WorkerLimits", house.store).declare(worker, [row], [queue]))
+    house.run(house.store.declare(worker, [row], [queue]))
     return worker
 
 

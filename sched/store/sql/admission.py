@@ -10,7 +10,6 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.admission import AGAIN, HeldGroup, Slot, Turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
-from rota.sched.store.common.find_limits import find_limits
 from rota.sched.store.common.look import look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
@@ -113,7 +112,7 @@ class Admission(Base):
         yield from self.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
         starting = yield from unless_paused([run for run in runs if passed[run.key] == run.limits])
         if states := turns.states_after(str(run.limits) for run in starting):
-            limits = yield from find_limits(self, list(states))
+            limits = yield from self.named_limits(list(states))
             yield from self.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
         starting = [run._replace(due_at=min(run.due_at, rfc3339(at))) for run in starting]  # see backfill.GIVE_WAY
         return (yield from self.dispatch(starting, member, rfc3339(at)))

@@ -16,12 +16,12 @@ from django.db import connections, router
 from rota.contrib.django import config
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.store import open_store
-from rota.sched.store.common.doctor import side_effects
 from rota.sched.store.common.forbid_commit import causes
 
+_IN_BOTH = "need job run key expected event handler served checkpoint former_name applied replaced key_runner regating"
 _OF_TESTS = {
-    "postgresql": ("rota.", "need job run dead history key expected event limits handler served"),
-    "sqlite": ("rota_", "need job run key expected event limit handler served"),
+    "postgresql": ("rota.", f"{_IN_BOTH} dead history limits progress"),
+    "sqlite": ("rota_", f"{_IN_BOTH} limit"),
 }
 """The prefix and the names of the tables that a test can fill."""
 _NO_PRIVILEGE = "42501"
@@ -33,7 +33,7 @@ def migrate(*, using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> 
         return
     try:
         with closing(open_store(config.store_url(using))) as store:
-            version, warnings = store.migrate(), side_effects(store)
+            version, warnings = store.migrate(), store.side_effects()
     except RotaError as error:
         if not _is_forbidden(error):
             raise CommandError(f"Rota's tables were not migrated: {error}") from error

@@ -121,7 +121,7 @@ class Limits:
 
     @staticmethod
     def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
-        rows = yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])
+        rows = (yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])) if names else []
         return {name: StoredLimit(name, *rest) for name, *rest in rows}
 
     @staticmethod
