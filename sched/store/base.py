@@ -111,7 +111,7 @@ class BaseStore(
         rows = yield from self.rows("run", Filter(job=key.job_id, tick=key.scheduled_for))
         return any(row["state"] == "running" and row["fence"] == fence for row in rows)
 
-    def named_limits(self: Statements, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+    def named_limits(self: Any, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
         """The limits with these names, as far as they exist. By default, this reads all limits."""
         return {name: limit for name, limit in (yield from self.known_limits()).items() if name in names}
 
@@ -125,13 +125,11 @@ class BaseStore(
     def note_regating(progress: Progress | None) -> Steps[None]:  # noqa: ARG004 - for overrides
         yield from ()
 
-    @staticmethod
-    def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:  # noqa: ARG004 - as above
+    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:  # noqa: ARG002 - as above
         yield from ()
         return Progress()
 
-    @staticmethod
-    def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:  # noqa: ARG004 - as above
+    def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:  # noqa: ARG002 - as above
         yield from ()
         return set()
 

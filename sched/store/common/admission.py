@@ -9,7 +9,7 @@ from rota.sched.model.admission import AGAIN, HeldGroup, Turns, held_by, overvie
 from rota.sched.model.circuit import key_row
 from rota.sched.model.gates import JOB, SWEPT
 from rota.sched.model.groups import gates_in
-from rota.sched.store.common.regate import without_outdated
+from rota.sched.store.common.regate import ChangingLimits, without_outdated
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ COUNTED = 10_000
 _ALL = 2**31 - 1
 
 
-class Admitting(Protocol):
+class Admitting(ChangingLimits, Protocol):
     """The statements that a store provides for held runs."""
 
     def clock(self) -> Steps[datetime]:

@@ -25,7 +25,7 @@ def _wait_an_hour(house: House, begun: Begun, kind: EndKind = "retry") -> dict[s
 
 
 def _retry_now(house: House, begun: Begun, request: dict[str, str | None]) -> list[str]:
-    ticks: list[str] = house.run(house.store.retry_now(begun.key.job_id, request))  # type: ignore[attr-defined]
+    ticks: list[str] = house.run(house.store.retry_now(begun.key.job_id, request))
     return ticks
 
 

@@ -151,15 +151,13 @@ class Limits:
         else:
             yield Query(NOTE_REGATING, [*(progress.after or (None, None)), progress.again])
 
-    @staticmethod
-    def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:
+    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
         job_id, at = after or _FIRST
         ((last, renewed, outdated),) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
         if renewed:
             yield Query(f"notify {WAKE_CHANNEL}")
         return Progress(last, renewed < outdated)
 
-    @staticmethod
-    def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+    def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
         rows = yield Query(OUTDATED, {"groups": [group.limits for group in take], "numbers": list(take.values())})
         return {limits for (limits,) in rows}
