@@ -24,7 +24,7 @@ from common import ROTA, Bench, Report, Size, end, open_bench, own_postgres, par
 from handlers import noop
 from rota import Client, Submission, cron, every
 from rota.sched.member.trends import Trends
-from rota.sched.model.causes import cause_of
+from rota.sched.model.dead import cause_of
 from statements import Counted, Statements
 from stock import end as store_ended
 from stock import store

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.sched.base.arguments import MOST, check_filled
-from rota.sched.base.duration_syntax import is_bare
-from rota.sched.base.durations import instant, rfc3339, seconds
+from rota.sched.base.durations import instant, is_bare, rfc3339, seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.base.time_syntax import time_in_number
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs

@@ -10,37 +10,63 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from types import ModuleType
 
-_STORE = "rota.sched.store"
-MOVED = {
-    "rota.sched.client.dead": "rota.sched.client.redrive",
-    "rota.sched.client.declared": "rota.sched.client.apply",
-    "rota.sched.client.waiting": "rota.sched.client.wait",
-    "rota.sched.model.ledger": "rota.sched.model.run",
-    "rota.sched.model.turns": "rota.sched.model.admission",
-    "rota.sched.model.figures": "rota.sched.model.metrics",
-    f"{_STORE}.changing": f"{_STORE}.common.changes",
-    f"{_STORE}.checking": f"{_STORE}.common.doctor",
-    f"{_STORE}.dead": f"{_STORE}.common.redrive",
-    f"{_STORE}.finding": f"{_STORE}.common.find_job",
-    f"{_STORE}.keys": f"{_STORE}.common.on_conflict",
-    f"{_STORE}.limiting": f"{_STORE}.common.limits",
-    f"{_STORE}.overdue": f"{_STORE}.common.overdue",
-    f"{_STORE}.conformance.house": f"{_STORE}.conformance.testbed",
-    "rota.workers.turns": "rota.workers.inbox.weights",
-    "rota.workers.wear": "rota.workers.processes.recycling",
+_RENAMED = {
+    "sched.base.duration_syntax": "sched.base.durations",
+    "sched.client.dead": "sched.client.redrive",
+    "sched.client.declared": "sched.client.apply",
+    "sched.client.explain_live": "sched.client.explain.live",
+    "sched.client.explain_needs": "sched.client.explain.needs",
+    "sched.client.explain_next": "sched.client.explain.upcoming",
+    "sched.client.explain.ended": "sched.client.explain.ended",
+    "sched.client.targets": "sched.client.show",
+    "sched.client.waiting": "sched.client.wait",
+    "sched.model.causes": "sched.model.dead",
+    "sched.model.family": "sched.model.job_graph",
+    "sched.model.figures": "sched.model.metrics",
+    "sched.model.ledger": "sched.model.run",
+    "sched.model.parent": "sched.model.inheritance",
+    "sched.model.results": "sched.model.attempts",
+    "sched.model.turns": "sched.model.limits.admission",
+    "sched.scheduler.bundles": "sched.scheduler.dispatch",
+    "sched.store.changing": "sched.store.common.changes",
+    "sched.store.checking": "sched.store.common.doctor",
+    "sched.store.common.describe": "sched.store.common.find_job",
+    "sched.store.common.look": "sched.store.common.limits.find_turns",
+    "sched.store.common.regate": "sched.store.common.limits.renew_gates",
+    "sched.store.conformance.house": "sched.store.conformance.testbed",
+    "sched.store.dead": "sched.store.common.redrive",
+    "sched.store.finding": "sched.store.common.find_job",
+    "sched.store.keys": "sched.store.common.on_conflict",
+    "sched.store.limiting": "sched.store.common.limits",
+    "sched.store.outside_transaction": "sched.store.transaction",
+    "sched.store.sql.primary": "sched.store.sql.by_primary_key",
+    "sched.store.sql.waits": "sched.store.sql.link",
+    "sched.timing.dialects": "sched.timing.cron",
+    "sched.timing.zone_hints": "sched.timing.zones",
+    "workers.turns": "workers.inbox.weights",
+    "workers.wear": "workers.processes.recycling",
 }
-_FOLDERS = {
-    ("rota.sched.handlers", "rota.sched.apps"): "app load_app",
-    ("rota.workers", "rota.workers.attempts"): "attempt judge_attempt results",
+_IN_OTHER_FOLDERS = {
+    ("sched.client", "sched.client.explain"): "reasons",
+    ("sched.handlers", "sched.apps"): "app load_app",
+    ("sched.model", "sched.model.limits"): "admission breaker circuit declarations gates gauge groups held",
+    ("sched.store.common", "sched.store.common.limits"): "admission declarations held pauses",
+    ("sched.store", "sched.store.common"): "overdue",
+    ("workers", "workers.attempts"): "attempt judge_attempt results",
+    ("workers", "workers.running"): "blocked_loop call_handler context executor failure_log isolated isolated_child",
     (
-        "rota.workers",
-        "rota.workers.commits",
-    ): "connection_pools group_commit orm_sessions transaction write_lanes writes",
-    ("rota.workers", "rota.workers.inbox"): "messages message_upkeep",
-    ("rota.workers", "rota.workers.processes"): "parent_link process_metrics worker_processes",
-    ("rota.workers", "rota.workers.running"): "blocked_loop call_handler context executor failure_log isolated",
+        "workers",
+        "workers.commits",
+    ): "connection_pools group_commit orm_sessions transaction transaction_guard write_lanes writes",
+    ("workers", "workers.runtime"): "event_loop forks garbage lazy_results",
+    ("workers", "workers.inbox"): "message_upkeep messages",
+    ("workers", "workers.processes"): "parent_link process_metrics worker_processes",
 }
-MOVED |= {f"{old}.{name}": f"{new}.{name}" for (old, new), names in _FOLDERS.items() for name in names.split()}
+MOVED = {f"rota.{old}": f"rota.{new}" for old, new in _RENAMED.items()} | {
+    f"rota.{old}.{name}": f"rota.{new}.{name}"
+    for (old, new), names in _IN_OTHER_FOLDERS.items()
+    for name in names.split()
+}
 
 
 class Finder:

@@ -26,7 +26,7 @@ from rota.cli.common import EXIT_CODES, app
 from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.durations import duration_text
 from rota.sched.base.ids import RunKey
-from rota.sched.client.reasons import Reason
+from rota.sched.client.explain.reasons import Reason
 from rota.sched.client.redrive import Which
 from rota.sched.gateway.client import TIMEOUT
 from rota.sched.handlers.handler import Handler, HandlerOptions

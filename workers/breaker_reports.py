@@ -1,7 +1,7 @@
 """Reports the faults of services to the store, which then pauses their limits.
 
 A fault is an error that a `Breaker` counts, or a `RetryAfter` with `limit`. `judge` marks it in the end of its attempt (`End.hold`).
-A worker without faults reports nothing: the store counts the runs that have ended without a report (`rota.sched.model.circuit`).
+A worker without faults reports nothing: the store counts the runs that have ended without a report (`rota.sched.model.limits.circuit`).
 """
 
 from __future__ import annotations

@@ -178,7 +178,7 @@ def _hold(
 
 def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
     """Yields the ids of the selected jobs that can be paused or resumed. Held runs come last, so a claim hides no job."""
-    from rota.sched.model.held import is_paused, is_untouched  # noqa: PLC0415
+    from rota.sched.model.limits.held import is_paused, is_untouched  # noqa: PLC0415
 
     if "handler" in which:
         _check_handler(client, which["handler"])

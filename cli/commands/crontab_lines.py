@@ -15,8 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.cli.commands import crontab_doubts as doubts
 from rota.cli.files.text_files import undecoded
-from rota.sched.base.duration_syntax import is_bare
-from rota.sched.base.durations import seconds
+from rota.sched.base.durations import is_bare, seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.fields import FIELDS, pick, short_names
 from rota.sched.timing.schedule import Schedule

@@ -24,10 +24,9 @@ import typer
 from rota.cli import logs
 from rota.cli.commands.scheduler_worker import Queues  # noqa: TC002 - Typer reads the annotation
 from rota.cli.commands.web import address_of, load_server, open_socket
-from rota.cli.common import DEV_FILE, DEV_FOLDER, command
+from rota.cli.common import DEV_FILE, DEV_FOLDER, command, need_unix
 from rota.cli.options import BROKER, moment, text
 from rota.cli.render import output
-from rota.cli.system import need_unix
 from rota.sched.base import extras
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import RotaError, UsageError

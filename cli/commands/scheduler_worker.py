@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common, logs
-from rota.cli.common import command
+from rota.cli.common import command, need_unix
 from rota.cli.options import BROKER, STORE, flag, text
 from rota.cli.render import output
-from rota.cli.system import need_unix
 from rota.sched.base import deprecation
 
 if TYPE_CHECKING:

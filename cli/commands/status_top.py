@@ -6,10 +6,9 @@ from typing import Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import command
+from rota.cli.common import command, need_unix
 from rota.cli.options import OF_RUNS, STORE, given_keywords, text
 from rota.cli.render import output
-from rota.cli.system import need_unix
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 

@@ -9,10 +9,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from rota.cli import common, logs
-from rota.cli.common import command
+from rota.cli.common import command, need_unix
 from rota.cli.options import STORE, text
 from rota.cli.render import output
-from rota.cli.system import need_unix
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 

@@ -15,8 +15,8 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault, linked
 from rota.sched.handlers.signature import check_args
-from rota.sched.model.family import check_once
 from rota.sched.model.job import Call
+from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import find_handler
 from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.advice import advice

@@ -167,7 +167,7 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
 
 
 def _future(view: JobView, job: Row) -> Iterator[str]:
-    from rota.sched.client.explain_needs import waits_text  # noqa: PLC0415 - keeps `rota --help` fast
+    from rota.sched.client.explain.needs import waits_text  # noqa: PLC0415 - keeps `rota --help` fast
     from rota.sched.model.edits import change_text  # noqa: PLC0415
 
     named = f"{job['name']}, " if job["name"] else ""

@@ -7,13 +7,12 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.actions import ACTIONS, Action
-from rota.cli.web.formats import label
-from rota.cli.web.labels import of_jobs
+from rota.cli.web.formats import label, of_jobs
 from rota.cli.web.run_lists import LISTS, MOST, selection
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.model.filters import one_line
-from rota.sched.model.held import is_untouched
+from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.needs import is_waiting
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.web.charts import shares
-from rota.cli.web.labels import of_jobs, of_members
+from rota.cli.web.formats import of_jobs, of_members
 from rota.sched.base.errors import NotFound, NotMigrated, UsageError
 from rota.sched.base.ids import check_target, id_range, short
 from rota.sched.client.lists import check_state

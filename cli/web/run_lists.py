@@ -6,8 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.web.fields import filled, keywords, limit_of, searched
-from rota.cli.web.formats import kind, plain, target
-from rota.cli.web.labels import described
+from rota.cli.web.formats import described, kind, plain, target
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.states import OUTCOMES, STATES

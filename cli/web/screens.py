@@ -9,9 +9,8 @@ from rota.cli.actions import runs_of
 from rota.cli.web.batches import members
 from rota.cli.web.charts import STRIP, Bar, bars, strip
 from rota.cli.web.fields import filled, keywords, limit_of, searched
-from rota.cli.web.formats import duration, plain
+from rota.cli.web.formats import described, duration, plain
 from rota.cli.web.job_screen import job
-from rota.cli.web.labels import described
 from rota.cli.web.run_lists import runs
 from rota.cli.web.trends import handlers, queues
 from rota.sched.base.durations import count_text, seconds

@@ -21,18 +21,17 @@ from urllib.parse import parse_qsl, unquote, urlencode, urlsplit
 import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
-from rota.cli.web.access import Access, Guard, User
+from rota.cli.web.access import Access, Guard, Prefix, User, own_path
 from rota.cli.web.ask import action_of, again, ask
 from rota.cli.web.connections import Desk
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
 from rota.cli.web.offers import offers
-from rota.cli.web.prefix import Prefix, own_path
 from rota.cli.web.run_actions import Work, Works
 from rota.cli.web.screens import SCREENS
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
+from rota.sched.model.attempts import is_spoiled
 from rota.sched.model.filters import RUN_FILTERS
-from rota.sched.model.results import is_spoiled
 from rota.sched.store import open_store
 from starlette.applications import Starlette
 from starlette.middleware import Middleware

@@ -10,9 +10,9 @@ import re
 import shlex
 import shutil
 import sys
-from importlib.metadata import requires
+from importlib.metadata import EntryPoint, entry_points, requires
 from importlib.util import find_spec
-from typing import Literal
+from typing import Any, Literal
 
 from rota.sched.base.errors import UsageError
 
@@ -48,3 +48,17 @@ def _installer() -> str:
     if shutil.which("uv"):  # uv creates environments without pip
         return f"uv pip install --python {python}"
     return f"{python} -m ensurepip && {python} -m pip install"
+
+
+# Finds the stores and brokers that installed packages register as entry points.
+
+_FOUND: dict[tuple[str, str], EntryPoint] = {}
+
+
+def find_plugin(group: str, name: str) -> Any:
+    """The object of an entry point, or None. Remembers each hit, because a search reads a file of every installed package."""
+    if (group, name) not in _FOUND:
+        if (entry := next(iter(entry_points(group=group, name=name)), None)) is None:
+            return None
+        _FOUND[group, name] = entry
+    return _FOUND[group, name].load()

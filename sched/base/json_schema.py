@@ -30,7 +30,7 @@ _EXACT = 2**53
 """From here on, a float stands for several whole numbers."""
 
 UNSET = "rota:unset"
-"""A key that any object may have: it names the fields of a model that are not set (`handlers/unset_fields.py`)."""
+"""A key that any object may have: it names the fields of a model that are not set (`handlers/conversion.py`)."""
 
 
 def is_simple(value: object) -> bool:

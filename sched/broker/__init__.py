@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
-from rota.sched.base.plugins import find_plugin
+from rota.sched.base.extras import find_plugin
 from rota.sched.base.urls import CELERY_SCHEMES, shown
 
 if TYPE_CHECKING:

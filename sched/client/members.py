@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import check_target
 from rota.sched.client.lists import Listing, check_state
-from rota.sched.client.targets import named
+from rota.sched.client.show import named
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common import waiters
 from rota.sched.store.common.find_job import find_job

@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, Unreachable
 from rota.sched.base.ids import id_range
 from rota.sched.client.explain import explain
-from rota.sched.client.explain_needs import of_member, with_dead_member
-from rota.sched.client.show import showing
-from rota.sched.client.targets import naming
+from rota.sched.client.explain.needs import of_member, with_dead_member
+from rota.sched.client.show import naming, showing
 from rota.sched.store.common.submit_needs import submit_jobs
 from rota.sched.store.transaction import Query, Transaction
 from rota.sched.store.views import JobView

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.client import lists, plans, trends
 from rota.sched.client.base import Base, listing, request
 from rota.sched.client.members import Members
-from rota.sched.client.show import showing
-from rota.sched.client.targets import named, naming
+from rota.sched.client.show import named, naming, showing
 from rota.sched.client.wait import waiting
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from rota.sched.base.durations import rfc3339, utc
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey, split_run
 from rota.sched.base.shell import argument
-from rota.sched.client.targets import naming
+from rota.sched.client.show import naming
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.filters import RUN_FILTERS, RunKeywords, checked

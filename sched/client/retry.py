@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client import plans
-from rota.sched.client.targets import naming
-from rota.sched.model.results import is_spoiled
+from rota.sched.client.show import naming
+from rota.sched.model.attempts import is_spoiled
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan

@@ -5,11 +5,14 @@ History has one row for a series of skipped ticks, under the first of them. This
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import NotFound
+from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.job import JobRef
 from rota.sched.model.run import shifted
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.edit import RULES
@@ -23,6 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Transaction
     from rota.sched.store.views import Row
     from rota.sched.timing.schedule import Schedule
+
 
 _WITHIN = (600.0, 86_400.0, None)
 """A series is searched among the rows that ended this many seconds after the tick, so that a long history is seldom read."""
@@ -86,3 +90,20 @@ def is_tick_of(job: Row, tick: str) -> bool:
 def _is_tick(schedule: Schedule, tick: str, anchor: str) -> bool:
     at = datetime.fromisoformat(tick)
     return next_tick(schedule, at - timedelta.resolution, datetime.fromisoformat(anchor)) == at
+
+
+# Tells a run, `JOB@TIME`, from a key that looks like one. This is a plan (`sched/client/plans.py`).
+
+
+def named(target: str | JobRef) -> str:
+    """The text for a job that may be given as the result of `submit`."""
+    return target.id if isinstance(target, JobRef) else target
+
+
+def naming(store: Store, target: str) -> Generator[Transaction[Any], Any, tuple[str, str | None]]:
+    """As `split_run`, but a text that is the key of a job stays whole."""
+    if key_or_run(target):
+        with suppress(NotFound):
+            yield store.show(target, None, 1)
+            return target, None
+    return split_run(target)

@@ -15,10 +15,9 @@ from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
 from rota.sched.client.plans import explaining
-from rota.sched.client.show import showing
-from rota.sched.client.targets import naming
+from rota.sched.client.show import naming, showing
+from rota.sched.model.attempts import NEVER_CAME, is_spoiled, result_of
 from rota.sched.model.job import JobRef
-from rota.sched.model.results import NEVER_CAME, is_spoiled, result_of
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
 

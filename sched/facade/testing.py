@@ -53,7 +53,7 @@ from rota.workers.commits.connection_pools import Pools
 from rota.workers.running import failure_log
 from rota.workers.running.call_handler import Origin
 from rota.workers.running.context import RunContext
-from rota.workers.runtime import event_loop, idle_loops
+from rota.workers.runtime import event_loop
 from rota.workers.simulated import ByWeights, SimulatedWorker, Trusted
 
 if TYPE_CHECKING:
@@ -187,7 +187,7 @@ class Sandbox:
         self.async_client = clients.awaited
         """The asyncio version of `client`. It works in every event loop."""
         self._pools = Pools(self._store, 1)
-        self._loop = idle_loops.take()
+        self._loop = event_loop.take()
         self._duties = SimulatedScheduler(self._own_client)
         self._scheduler = self._duties.member
         self._worker = SimulatedWorker(self._own_client, app, limits=limits, pools=self._pools)
@@ -217,7 +217,7 @@ class Sandbox:
         self._busy.add(None)
         self._await(self._hooks.aclose(), self._in_hooks)
         self._await(self._pools.close())
-        idle_loops.give_back(self._loop)
+        event_loop.give_back(self._loop)
         self.client.close()
         self._own_client.close()
         self._store.close()

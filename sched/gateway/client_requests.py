@@ -11,8 +11,8 @@ from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError, Store
 from rota.sched.base.ids import check_target, new_job_id
 from rota.sched.gateway.schemas import BODY_LIMIT
 from rota.sched.model.edits import Cancel
-from rota.sched.model.family import check_once
 from rota.sched.model.job import Call, JobRef
+from rota.sched.model.job_graph import check_once
 from rota.sched.model.names import split_handler
 from rota.sched.model.needs import check_size, listed
 from rota.sched.model.policy import OWN, given

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections import deque
 from collections.abc import Mapping
 from enum import Enum, Flag
 from functools import lru_cache
@@ -20,7 +21,6 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import UNSET, as_json, fault, linked, rounded
 from rota.sched.base.storable import loads
-from rota.sched.handlers import unset_fields
 from rota.sched.handlers.round_trip import TIMES, has_fields, loses, same
 
 if TYPE_CHECKING:
@@ -28,6 +28,64 @@ if TYPE_CHECKING:
 
     from pydantic.json_schema import JsonSchemaValue
     from rota.sched.base.json_schema import Fault
+
+
+# Carries through JSON which fields of a pydantic model are not set, so that a partial update stays partial.
+# The JSON has all fields, and names these under UNSET. A worker that computed their defaults again could get other values.
+
+
+def mark(value: Any, dumped: Any) -> None:
+    """Names the fields that are not set in the JSON of a value."""
+    for model, fields in _models(value, dumped):
+        if unset := _keys(model, fields).keys() - model.model_fields_set:
+            fields[UNSET] = sorted(unset)
+
+
+def unmarked(dumped: Any) -> Any:
+    """The JSON without the marks, which a model may refuse or keep."""
+    if isinstance(dumped, dict):
+        return {key: unmarked(each) for key, each in dumped.items() if key != UNSET}
+    return [*map(unmarked, dumped)] if isinstance(dumped, list) else dumped
+
+
+def restore(loaded: Any, dumped: Any) -> None:
+    """Takes the marked fields out of the set ones of a loaded value."""
+    for model, fields in _models(loaded, dumped):
+        if isinstance(names := fields.get(UNSET), list):
+            model.model_fields_set.difference_update(map(str, names))
+
+
+def _keys(value: Any, fields: dict[str, Any]) -> dict[str, str]:
+    """The key in the JSON for each field of a model or a dataclass."""
+    infos = getattr(type(value), "__pydantic_fields__", None) or dict.fromkeys(
+        getattr(value, "__dataclass_fields__", ())
+    )
+    keys = {name: getattr(info, "serialization_alias", None) or name for name, info in infos.items()}
+    return {name: key for name, key in keys.items() if key in fields}
+
+
+def _models(value: Any, dumped: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
+    """The models in a value, each with its part of the JSON."""
+    parts: Any = ()
+    if getattr(type(value), "__pydantic_root_model__", False):
+        parts = [(value.root, dumped)]
+    elif isinstance(dumped, dict) and has_fields(value):
+        if hasattr(value, "model_fields_set"):
+            yield value, dumped
+        parts = [(getattr(value, name, None), dumped[key]) for name, key in _keys(value, dumped).items()]
+    elif isinstance(dumped, dict) and isinstance(value, Mapping):
+        by_key = value.keys() <= dumped.keys()  # other keys have become text, and keep their order
+        parts = (
+            [(each, dumped[key]) for key, each in value.items()]
+            if by_key
+            else zip(value.values(), dumped.values(), strict=False)
+        )
+    elif isinstance(dumped, list) and isinstance(value, list | tuple | deque):
+        parts = zip(value, dumped, strict=False)
+    for part, its_json in parts:
+        if isinstance(its_json, dict | list):
+            yield from _models(part, its_json)
+
 
 _NO_JSON = "which JSON cannot express: pass an id, and load the object in the handler"
 _OWN_JSON = {
@@ -73,7 +131,7 @@ class Converter:
 
     def dump_argument(self, value: Any, path: str) -> Any:
         """Like `dump`, but the JSON also says which fields of models are set. A result has no such mark."""
-        unset_fields.mark(value, dumped := self.dump(value, path))
+        mark(value, dumped := self.dump(value, path))
         return dumped
 
     def load(self, value: Any, path: str) -> Any:
@@ -92,13 +150,13 @@ class Converter:
         marked = UNSET in (text := json.dumps(value))
         try:
             # As Python objects, a union of date and datetime would take the text of a datetime for a date.
-            loaded = self._adapter.validate_json(json.dumps(unset_fields.unmarked(value)) if marked else text)
+            loaded = self._adapter.validate_json(json.dumps(unmarked(value)) if marked else text)
         except ValidationError as error:
             first = error.errors(include_url=False, include_context=False)[0]
             place = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in first["loc"])
             raise UsageError(f"{path}{place} is {quoted(first['input'])}: {first['msg']}") from None
         if marked:
-            unset_fields.restore(loaded, value)
+            restore(loaded, value)
         return loaded
 
     def check(self, given: Any, dumped: Any, path: str, reader: str = "the handler") -> None:

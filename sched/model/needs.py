@@ -16,8 +16,7 @@ from typing import Any, NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import loads
-from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.results import NEVER_CAME, result_of
+from rota.sched.model.attempts import NEVER_CAME, NO_RESULT, result_of
 from rota.sched.model.states import STATES
 
 NEVER = datetime(9999, 12, 30, tzinfo=UTC)

@@ -93,7 +93,7 @@ class Policy:
     trace: the `traceparent` of the submitting code (`rota.sched.base.tracing`).
     app: the app whose code declares the schedule (`rota.sched.client.apply`).
     after: the job that had this one's key and was running. No run begins before it has ended (`rota.sched.store.common.on_conflict`).
-    meta: context from the submitting code, such as a request id (`rota.sched.model.parent`).
+    meta: context from the submitting code, such as a request id (`rota.sched.model.inheritance`).
     dead: the run whose death has caused this job, directly or through other jobs. Its own death causes none (`rota.sched.model.on_dead`).
     needs: `success` or `end`, of all its members. Only a job that still waits for them has this (`rota.sched.model.needs`).
     """

@@ -21,10 +21,10 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
-from rota.sched.model.family import Family, Known
+from rota.sched.model.inheritance import PARENT, carried
 from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
-from rota.sched.model.parent import PARENT, carried
+from rota.sched.model.job_graph import Family, Known
 from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`

@@ -16,8 +16,8 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import NO_RESULT, SPOILED, Begun, Death, Dispatch, End, Standing
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
-from rota.sched.model.gates import only_alone
 from rota.sched.model.job import INHERITED
+from rota.sched.model.limits.gates import only_alone
 from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
 
 if TYPE_CHECKING:

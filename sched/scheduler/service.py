@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
-    from rota.sched.scheduler.bundles import Bundler
+    from rota.sched.scheduler.dispatch import Bundler
     from rota.sched.store.common.waiters import Settled
 
 log = logging.getLogger(__name__)

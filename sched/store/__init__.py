@@ -6,7 +6,7 @@ from importlib.metadata import entry_points
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
-from rota.sched.base.plugins import find_plugin
+from rota.sched.base.extras import find_plugin
 from rota.sched.base.urls import shown
 
 if TYPE_CHECKING:

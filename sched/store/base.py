@@ -10,11 +10,10 @@ from rota.sched.base.ids import short
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.needs import is_waiting
 from rota.sched.store.common.changes import Changing, carry_out
-from rota.sched.store.common.describe import describe
-from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.find_job import describe, find_job
 from rota.sched.store.common.limits import add_waits, change_limits
-from rota.sched.store.common.pauses import Pausing, change_circuit, resume_keys
-from rota.sched.store.common.regate import Progress
+from rota.sched.store.common.limits.pauses import Pausing, change_circuit, resume_keys
+from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.common.waiters import progress
 from rota.sched.store.optional import (
     Backfilling,
@@ -41,9 +40,9 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.edits import Change
-    from rota.sched.model.gates import StoredLimit
-    from rota.sched.model.groups import HeldGroup
     from rota.sched.model.limits import LimitChange
+    from rota.sched.model.limits.gates import StoredLimit
+    from rota.sched.model.limits.groups import HeldGroup
     from rota.sched.model.names import HandlerRow
     from rota.sched.store.views import Row
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.backfill import Fill, Recorded
-    from rota.sched.model.held import HeldRun
+    from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.views import Check, RowKind
@@ -49,7 +49,7 @@ class Notifications(Protocol):
 
 
 class HeldChanges(Protocol):
-    """Changes to runs that limits hold (`sched/store/common/held.py`). Without them, users can only cancel a held run."""
+    """Changes to runs that limits hold (`sched/store/common/limits/held.py`). Without them, users can only cancel a held run."""
 
     def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
         """Locks the runs of a job that are held or have a `ready_at`, and returns their ticks. Waits for their admission."""

@@ -12,13 +12,17 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, fields
 from functools import partial, wraps
 from operator import attrgetter
 from typing import Any, Generic, ParamSpec, TypeVar
 
-P = ParamSpec("P")
+from rota.sched.base.errors import RotaError
+
 T = TypeVar("T")
+
+P = ParamSpec("P")
 U = TypeVar("U")
 
 Rows = list[Any]
@@ -110,3 +114,19 @@ async def run_awaited(work: Work[T]) -> T:
             step = partial(work.send, await call)
         except BaseException as error:  # noqa: BLE001 - `work` handles it
             step = partial(work.throw, error)
+
+
+# Steps of a submit that must not be part of the caller's transaction, which may stay open for long and see an old snapshot.
+
+SECONDS = 2.0
+"""The longest wait. It blocks an event loop, so only rare steps may run apart: those for a new queue, a named schedule or a day of history."""
+
+
+def apart(store: Any, txn: Transaction[T]) -> T | None:
+    """Runs a transaction on a new link. Returns None if that fails: the caller's connection may be the only one that works."""
+    try:
+        with closing(store.link("submit", SECONDS)) as link:
+            answer: T = link.run(txn)
+    except RotaError:
+        return None
+    return answer

@@ -6,9 +6,9 @@ from dataclasses import asdict, dataclass, field
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDict, get_args
 
-from rota.sched.model.causes import EXACT, cause_of, numbered
+from rota.sched.model.dead import EXACT, cause_of, numbered
 from rota.sched.model.filters import Selection, by_position
-from rota.sched.model.held import is_paused
+from rota.sched.model.limits.held import is_paused
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

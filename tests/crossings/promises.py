@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from rota import NotFound
-from rota.sched.model.gates import stored_key
+from rota.sched.model.limits.gates import stored_key
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.sched.scheduler.simulated import DEFAULTS
 

@@ -144,7 +144,7 @@ def test_crn_20_the_first_of_six_fields_is_the_seconds():
 
 
 def test_crn_22_macros_equal_their_expressions_and_reboot_has_its_own_error():
-    """Without `_WORDS` (sched/timing/dialects.py), `@reboot` would be an unknown word like any other."""
+    """Without `_WORDS` (sched/timing/cron.py), `@reboot` would be an unknown word like any other."""
     for macro, fields in {"@daily": "0 0 * * *", "@weekly": "0 0 * * 0", "@yearly": "0 0 1 1 *"}.items():
         assert ticks(macro, "UTC", NEW_YEAR, 3) == ticks(fields, "UTC", NEW_YEAR, 3)
     assert ticks("@midnight", "UTC", NEW_YEAR, 3) == ticks("@daily", "UTC", NEW_YEAR, 3)

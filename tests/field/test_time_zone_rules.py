@@ -94,7 +94,7 @@ def test_tzd_06_a_schedule_without_a_zone_is_in_utc_on_every_host():
     ],
 )
 def test_tzd_07_an_unknown_zone_is_rejected_with_a_suggestion(tz, message):
-    """Without `hint` (sched/timing/zone_hints.py), there is no suggestion."""
+    """Without `hint` (sched/timing/zones.py), there is no suggestion."""
     with pytest.raises(UsageError, match=message):
         cron("0 9 * * *", tz=tz)
     assert next_tick(Schedule(cron="0 9 * * *", tz="EST5EDT"), STORED, STORED) == STORED + 7 * HOUR

@@ -877,7 +877,7 @@ MUTATIONS = (
     Mutation(
         "held-runs-keep-old-limits",
         0,
-        (Edit("sched/store/common/regate.py", "if regated:", "if False:"),),
+        (Edit("sched/store/common/limits/renew_gates.py", "if regated:", "if False:"),),
         (CONFORMANCE + "test_old_and_new_runs_fare_alike_in_the_rename_of_a_paused_limit",),
     ),
     Mutation(
@@ -885,7 +885,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/model/gates.py",
+                "sched/model/limits/gates.py",
                 'return f"{_plain(text[:KEY_LIMIT])}~{digest[:DIGEST]}"',
                 "return text[:KEY_LIMIT]",
             ),
@@ -895,7 +895,7 @@ MUTATIONS = (
     Mutation(
         "breaker-stays-half-open",
         0,
-        (Edit("sched/model/circuit.py", " or self._quiet_until(min(since, self._time))", ""),),
+        (Edit("sched/model/limits/circuit.py", " or self._quiet_until(min(since, self._time))", ""),),
         (CONFORMANCE + "test_a_breaker_closes_after_a_quiet_time",),
     ),
     Mutation(
@@ -938,7 +938,7 @@ MUTATIONS = (
     Mutation(
         "crossing-old-worker-removes-limit",
         0,
-        (Edit("sched/model/declarations.py", "[*others, new]", "[new]"),),
+        (Edit("sched/model/limits/declarations.py", "[*others, new]", "[new]"),),
         (f"{CROSSINGS}[12260]",),
     ),
     Mutation(
@@ -946,7 +946,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/model/declarations.py",
+                "sched/model/limits/declarations.py",
                 "for each, some in foreign.items() if some}",
                 "for each, some in foreign.items() if False}",
             ),
@@ -964,7 +964,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/store/common/held.py",
+                "sched/store/common/limits/held.py",
                 "if len(runs) != 1 or not held.is_untouched",
                 "if True or not held.is_untouched",
             ),
@@ -1012,7 +1012,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/client/explain_live.py",
+                "sched/client/explain/live.py",
                 "*_in_store(run, status, due=True), *_refused(run), *_held(run)]",
                 "*_held(run)]",
             ),
@@ -1299,7 +1299,7 @@ MUTATIONS = (
         0,
         (
             Edit(
-                "sched/model/declarations.py",
+                "sched/model/limits/declarations.py",
                 "for each in sorted(found, key=_age) for whose",
                 "for each in found[-1:] for whose",
             ),

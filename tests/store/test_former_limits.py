@@ -1,8 +1,8 @@
 """Rules from version 0.2.0, which stored the first 60 characters of a key."""
 
 import pytest
-from rota.sched.model.gates import StoredLimit, stored_key
 from rota.sched.model.limits import SetLimit, UnsetLimit, rules_text
+from rota.sched.model.limits.gates import StoredLimit, stored_key
 
 
 @pytest.mark.parametrize("start", ["x" * 60, "CORP\\" * 12])

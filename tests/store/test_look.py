@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from rota.sched.model.limits import PauseLimit, SetLimit
-from rota.sched.store.common.look import Bookmarks, look
+from rota.sched.store.common.limits.find_turns import Bookmarks, look
 from rota.sched.store.postgres.fragments import HELD
 from rota.sched.store.transaction import Query, transaction
 

@@ -17,7 +17,7 @@ from rota.sched.store.postgres.fragments import HELD, array
 from rota.sched.store.postgres.jobs import admission, begin_and_end, pacing
 from rota.sched.store.postgres.jobs.claim import CLAIM, POLL, READY
 from rota.sched.store.postgres.reading import lists
-from rota.sched.store.postgres.upkeep import clock_changes, unused_queues
+from rota.sched.store.postgres.upkeep import clock_changes, housekeeping
 from rota.sched.store.postgres.upkeep import sweep as sweeping
 from rota.sched.store.transaction import Query, transaction
 
@@ -160,7 +160,7 @@ def test_the_search_for_unused_queues_reads_no_jobs_of_other_queues(house):
     house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
     house.sql(JOBS, "mail", 100_000, 20_000)
     house.sql("analyze rota.job")
-    plan = Plan(house, _alone(unused_queues.UNUSED))
+    plan = Plan(house, _alone(housekeeping.UNUSED))
     assert "job" not in plan.scanned_whole()
     assert plan.buffers < 5 * PARTITIONS  # one index lookup for each lane
 
@@ -172,7 +172,7 @@ def test_a_job_in_any_index_keeps_its_queue(house, state):
     house.sql("insert into rota.queue (name) values ('mail'), ('unused')")
     house.sql(JOBS, "mail", 100_000, 1)
     house.sql(f"update rota.job set {state}")
-    assert {name for (name,) in house.sql(unused_queues.UNUSED)} & {"mail", "unused"} == {"unused"}
+    assert {name for (name,) in house.sql(housekeeping.UNUSED)} & {"mail", "unused"} == {"unused"}
 
 
 def test_statistics_of_an_empty_store_cause_no_full_scans(house):

@@ -9,7 +9,7 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import JOBS, delay_route
 from rota.sched.broker.work import MOST_RUNS, decode, encode
 from rota.sched.gateway import schemas
-from rota.sched.scheduler.bundles import Bundler, size
+from rota.sched.scheduler.dispatch import Bundler, size
 from rota.sched.scheduler.queue_depths import Depths
 from rota.workers.prefetch import WIDE, wanted
 

@@ -11,8 +11,8 @@ import pytest
 from rota import App, Breaker, Each, Limit, Retry, RetryAfter, UsageError
 from rota.sched.base.durations import rfc3339
 from rota.sched.handlers.exceptions import Snooze, UnknownArgument
-from rota.sched.model.admission import HeldGroup, Slot, plan
 from rota.sched.model.limits import SetLimit, StoredLimit, per_second, rate_text, rules_text
+from rota.sched.model.limits.admission import HeldGroup, Slot, plan
 from rota.workers.attempts.judge_attempt import FORGIVEN, has_failed, judge
 
 from tests.unit.conftest import a_delivered_attempt

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from rota.sched.base.storable import loads, loads_by_name
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.model.attempts import End
-from rota.sched.model.parent import Parent
+from rota.sched.model.inheritance import Parent
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.workers.attempts.handover import NOTHING, Pending

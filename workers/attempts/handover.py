@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
-    from rota.sched.model.family import Known
     from rota.sched.model.job import NewJob
+    from rota.sched.model.job_graph import Known
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction, Work
     from rota.sched.store.user_writes import Write

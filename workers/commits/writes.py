@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     import sqlalchemy as sa
-    from rota.sched.model.family import Known
     from rota.sched.model.job import NewJob
+    from rota.sched.model.job_graph import Known
 
 _SMALL = frozenset((type(None), bool, int, float, Decimal, UUID, date, time, datetime, timedelta))
 _FIXED = _SMALL | {str, bytes}

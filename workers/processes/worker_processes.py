@@ -1,6 +1,6 @@
 """Runs worker processes under one parent. Each is a member of its own, and none outlives the parent.
 
-The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that is worn (`wear.py`).
+The parent serves the metrics and the health of all of them. It replaces a process that has ended, and one that is worn (`recycling.py`).
 A worn process retires only after its successor consumes the queues, and then has unlimited time for its runs.
 """
 

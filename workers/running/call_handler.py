@@ -19,7 +19,7 @@ from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, Snooze
 from rota.sched.handlers.hooks import enter
-from rota.sched.model.parent import PARENT
+from rota.sched.model.inheritance import PARENT
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
 from rota.workers.runtime.run_threads import Lane
 

@@ -15,8 +15,8 @@ from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
 from rota.sched.client.plans import all_or_none, in_batches, undone_if_refused
-from rota.sched.model.family import check_once
-from rota.sched.model.parent import PARENT
+from rota.sched.model.inheritance import PARENT
+from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common import waiters
 from rota.sched.store.common.submit_needs import keeping_needs, submit_jobs

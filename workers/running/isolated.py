@@ -8,7 +8,7 @@ Loading an app takes as long as hundreds of short attempts. So an attempt that f
 a new one or a used one. Only a few processes start at a time, because more would slow each other down. That number doubles while
 an attempt keeps waiting: the handlers may be long, or the app's import may wait for something other than a core.
 
-A worn process (`wear.py`) keeps taking attempts until a new process has loaded the app. It ends when it is idle after that.
+A worn process (`recycling.py`) keeps taking attempts until a new process has loaded the app. It ends when it is idle after that.
 
 No process is a fork. Apps open connections and start threads on import, and each process needs its own.
 """

@@ -6,20 +6,25 @@ If a task or callback raises SystemExit or KeyboardInterrupt, asyncio stops the 
 from __future__ import annotations
 
 import asyncio
+import atexit
 import logging
 import os
 import traceback
+from collections import defaultdict
 from contextvars import ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.lifecycle import Interrupted
+from rota.workers.runtime import forks
 from rota.workers.runtime.forks import end_fork
+from rota.workers.runtime.run_threads import Threads
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterable
     from contextvars import Context as Variables
     from types import FrameType
+
 
 log = logging.getLogger("rota.workers.event_loop")
 
@@ -70,3 +75,35 @@ def variables_in(frames: Iterable[FrameType]) -> Variables | None:
         if frame.f_code is asyncio.Handle._run.__code__:  # noqa: SLF001 - there is no other way
             return frame.f_locals["self"]._context  # type: ignore[no-any-return]  # noqa: SLF001 - as above
     return None
+
+
+# Keeps the event loop of a sandbox for the next one.
+# A worker has one loop for its whole life. So apps keep engines and clients in their modules, which work only in the loop of their first use.
+
+_IDLE: defaultdict[int, list[asyncio.Runner]] = defaultdict(list)
+"""By the depth of forks, because a fork shares the sockets of its parent's loops."""
+
+
+def take() -> asyncio.Runner:
+    """The loop that was used last, or a new one if each is in use."""
+    return _IDLE[forks.depth].pop() if _IDLE[forks.depth] else asyncio.Runner(loop_factory=_new_loop)
+
+
+def give_back(runner: asyncio.Runner) -> None:
+    if runner not in _IDLE[forks.depth]:
+        _IDLE[forks.depth].append(runner)
+
+
+def _new_loop() -> asyncio.AbstractEventLoop:
+    loop = asyncio.new_event_loop()
+    loop.set_default_executor(Threads())
+    return loop
+
+
+@atexit.register
+def _close() -> None:
+    """`Runner.close` would start a thread, which Python refuses at its exit."""
+    for loop in (runner.get_loop() for runner in _IDLE[forks.depth]):
+        if tasks := [task for task in asyncio.all_tasks(loop) if task.cancel()]:
+            loop.run_until_complete(asyncio.wait(tasks, timeout=1))
+        loop.close()

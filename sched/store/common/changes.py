@@ -33,7 +33,7 @@ from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
 from rota.sched.store.common.find_job import Finding, find_job
-from rota.sched.store.common.held import Holding, pause_runs, pause_ticks, resume_ticks, revise_ticks, take_back
+from rota.sched.store.common.limits.held import Holding, pause_runs, pause_ticks, resume_ticks, revise_ticks, take_back
 from rota.sched.store.optional import Declarations
 from rota.sched.timing.edit import Amended, Place, amend
 from rota.sched.timing.plan import Advance

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import IdRange, id_range, short
+from rota.sched.model.limits.held import is_paused
+from rota.sched.store.common.limits.admission import add_causes
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.model.access import Sender
     from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
 
 
 class Finding(Protocol):
@@ -54,3 +58,18 @@ def find_job(store: Finding, text: str, sender: Sender | None = None) -> Steps[s
     if len(ids) > 1:
         raise Refused(f"{text!r} matches several jobs: {', '.join(map(short, ids))}; give more digits")
     return ids[0]
+
+
+# Adds to the rows of a list what people need to read it. The cost depends on the list, and not on the size of the store.
+
+
+def describe(store: Any, rows: Sequence[Row]) -> Steps[list[Row]]:
+    """Returns jobs or runs with `label`, the name or key of their job if it is known. Held runs also get `waits`, without `ahead`."""
+    ids = sorted({row.get("job_id") or row["id"] for row in rows if not row.get("name")})
+    of_runs = sorted({row["job_id"] for row in rows if "job_id" in row})
+    jobs = (yield from store.rows("job", Filter(jobs=of_runs, limit=len(of_runs)))) if of_runs else []
+    labels = {job["id"]: job["name"] for job in jobs if job["name"]}
+    labels |= yield from store.keys_of([each for each in ids if each not in labels])
+    found = [{**row, "label": row.get("name") or labels.get(row.get("job_id") or row["id"])} for row in rows]
+    yield from add_causes(store, [run for run in found if run.get("state") == "held" and not is_paused(run)])
+    return found

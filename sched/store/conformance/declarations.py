@@ -12,7 +12,7 @@ from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.limits import Breaker, Each, Limit, PauseLimit, SetLimit, UnsetLimit
 from rota.sched.model.names import HandlerRow
-from rota.sched.store.common import regate
+from rota.sched.store.common.limits import renew_gates as regate
 from rota.sched.store.optional import WorkerLimits, lacks
 
 if TYPE_CHECKING:

@@ -11,7 +11,6 @@ from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Pause, Resume
-from rota.sched.model.gates import stored_key
 from rota.sched.model.limits import (
     Breaker,
     Each,
@@ -23,6 +22,7 @@ from rota.sched.model.limits import (
     StoredLimit,
     UnsetLimit,
 )
+from rota.sched.model.limits.gates import stored_key
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import args_text
 from rota.sched.timing.schedule import every

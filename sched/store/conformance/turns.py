@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.edits import Pause
 from rota.sched.model.limits import Limit, PauseLimit, SetLimit
-from rota.sched.store.common.look import WINDOW
+from rota.sched.store.common.limits.find_turns import WINDOW
 from rota.sched.store.conformance.limits import _Gate
 
 if TYPE_CHECKING:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
-from rota.sched.model import causes
+from rota.sched.model import dead
 from rota.sched.model.attempts import NO_RESULT, SPOILED, Death
-from rota.sched.model.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
+from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
 from rota.sched.model.run import KEPT
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
 
@@ -132,7 +132,7 @@ def covers(run: str) -> str:
 
 
 def stored_key(text: str) -> str:
-    """SQL for the stored form of a key, as `rota.sched.model.gates.stored_key` returns it."""
+    """SQL for the stored form of a key, as `rota.sched.model.limits.gates.stored_key` returns it."""
     return f"""case when length({text}) < {KEY_LIMIT} and length(to_json({text})::text) <= {KEY_JSON} then {text}
         else regexp_replace(left({text}, {KEY_LIMIT}), '{ESCAPED}', '?', 'g')
           || '~' || left(encode(sha256(convert_to({text}, 'UTF8')), 'base64'), {DIGEST}) end"""
@@ -148,7 +148,7 @@ def key_of(run: str) -> str:
 
 
 def gates(run: str, job_id: str, alone: str, limited: str = "exists (select from rota.limits)") -> str:
-    """SQL for the limits that a run has to pass, in the form of `rota.sched.model.gates.gates`.
+    """SQL for the limits that a run has to pass, in the form of `rota.sched.model.limits.gates.gates`.
 
     alone: whether the runs of its job must not overlap.
     limited: a quick test that is true if a stored limit may apply to the run.
@@ -248,18 +248,18 @@ def _words(characters: int) -> str:
 
 
 def _cause() -> str:
-    text = _words(causes.READ)
-    for pattern, replacement in causes.PHRASES:
+    text = _words(dead.READ)
+    for pattern, replacement in dead.PHRASES:
         text = f"regexp_replace({text}, '{pattern}', '{replacement}', 'g')"
-    text = f"regexp_replace({text} || ' ', '[^ ]*{causes.VARIES}', '# ', 'g')"
-    return f"coalesce(nullif(rtrim(left({text}, {causes.KEPT})), ''), '#')"
+    text = f"regexp_replace({text} || ' ', '[^ ]*{dead.VARIES}', '# ', 'g')"
+    return f"coalesce(nullif(rtrim(left({text}, {dead.KEPT})), ''), '#')"
 
 
 CAUSE = _cause()
-"""The cause of a dead run, as `rota.sched.model.causes.cause_of` returns it."""
-_NUMBERED = f"coalesce(nullif(regexp_replace({_words(causes.KEPT)}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
-HAS_CAUSE = f"({_NUMBERED} = %(cause)s or {CAUSE} = replace(%(cause)s, '{causes.EXACT}', ''))"
-"""The condition of the filter `cause`, as `rota.sched.model.causes.has_cause` has it."""
+"""The cause of a dead run, as `rota.sched.model.dead.cause_of` returns it."""
+_NUMBERED = f"coalesce(nullif(regexp_replace({_words(dead.KEPT)}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
+HAS_CAUSE = f"({_NUMBERED} = %(cause)s or {CAUSE} = replace(%(cause)s, '{dead.EXACT}', ''))"
+"""The condition of the filter `cause`, as `rota.sched.model.dead.has_cause` has it."""
 
 
 def same_run(row: str) -> str:

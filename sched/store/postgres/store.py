@@ -14,9 +14,8 @@ from rota.sched.base.urls import shown, split_url
 from rota.sched.model.edits import Update
 from rota.sched.store.base import BaseStore
 from rota.sched.store.common.forbid_commit import causes
-from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.connections.forbid_commit import seal
-from rota.sched.store.postgres.connections.hosts import Hosts
+from rota.sched.store.postgres.connections.hosts import Hosts, for_libpq
 from rota.sched.store.postgres.connections.link import (
     AsyncLink,
     Link,
@@ -25,7 +24,6 @@ from rota.sched.store.postgres.connections.link import (
     driving,
 )
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
-from rota.sched.store.postgres.connections.url_options import for_libpq
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.jobs.access import Access
 from rota.sched.store.postgres.jobs.admission import Admission
@@ -43,7 +41,7 @@ from rota.sched.store.postgres.jobs.notifications import Listening
 from rota.sched.store.postgres.jobs.redrive import DeadRuns
 from rota.sched.store.postgres.jobs.submit import Submits
 from rota.sched.store.postgres.reading.doctor import Doctor
-from rota.sched.store.postgres.reading.hints import Hints
+from rota.sched.store.postgres.reading.latest_rows import Hints
 from rota.sched.store.postgres.reading.lists import Reading
 from rota.sched.store.postgres.reading.search_path import search_path_checks
 from rota.sched.store.postgres.upkeep.events import EventOutbox
@@ -51,7 +49,7 @@ from rota.sched.store.postgres.upkeep.housekeeping import Housekeeping
 from rota.sched.store.postgres.upkeep.members import Members
 from rota.sched.store.postgres.upkeep.sweep import Sweep
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.transaction import Transaction, run_awaited, run_now
+from rota.sched.store.transaction import Transaction, apart, run_awaited, run_now
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

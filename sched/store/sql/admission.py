@@ -1,4 +1,4 @@
-"""Admits held runs of the SQL store when their limits have room. `rota.sched.model.admission` decides which of them start."""
+"""Admits held runs of the SQL store when their limits have room. `rota.sched.model.limits.admission` decides which of them start."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
-from rota.sched.model.admission import AGAIN, HeldGroup, Slot, Turns
+from rota.sched.model.limits.admission import AGAIN, HeldGroup, Slot, Turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
-from rota.sched.store.common.look import look
+from rota.sched.store.common.limits.find_turns import look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.by_primary_key import portions
 from rota.sched.store.sql.claim import FREE_SCHEDULES, GOING
 from rota.sched.store.sql.held import unless_paused
-from rota.sched.store.sql.primary import portions
 from rota.sched.store.sql.replaced import replacements, without_replaced
 from rota.sched.store.transaction import Query, Steps
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.model.attempts import SPOILED
 from rota.sched.model.backfill import Recorded, rest_of_series
-from rota.sched.model.gates import gates
+from rota.sched.model.limits.gates import gates
 from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import claimed
 from rota.sched.store.sql import tables as t

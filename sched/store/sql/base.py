@@ -11,9 +11,9 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Superseded
 from rota.sched.model.run import Run
 from rota.sched.store.base import BaseStore
-from rota.sched.store.common.look import Bookmarks
+from rota.sched.store.common.limits.find_turns import Bookmarks
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.primary import Delete, locking, portions
+from rota.sched.store.sql.by_primary_key import Delete, locking, portions
 from rota.sched.store.sql.shared import Shared
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Event

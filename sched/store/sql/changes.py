@@ -15,7 +15,7 @@ from rota.sched.model.run import claimed, never_ran, shifted
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import Delete
+from rota.sched.store.sql.by_primary_key import Delete
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:

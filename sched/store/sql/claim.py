@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.ids import NAME, RunKey
 from rota.sched.model.run import Run, claimed, seconds_between
-from rota.sched.store.common.declarations import catch_up
+from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import Delete, portions
+from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
 

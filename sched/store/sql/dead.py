@@ -11,8 +11,7 @@ import sqlalchemy as sa
 from rota.sched.base import storable
 from rota.sched.base.durations import rfc3339
 from rota.sched.model.access import covered
-from rota.sched.model.causes import has_cause
-from rota.sched.model.dead import mentions
+from rota.sched.model.dead import has_cause, mentions
 from rota.sched.model.filters import RUN_FILTERS, escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler

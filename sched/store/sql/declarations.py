@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import Delete, portions
+from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 import sqlalchemy as sa
 from rota.sched.model.edits import Cancelled
 from rota.sched.store.common.on_conflict import Keys
-from rota.sched.store.outside_transaction import apart
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.primary import locking
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.sql.by_primary_key import locking
+from rota.sched.store.transaction import Query, Steps, apart, transaction
 from sqlalchemy.dialects import mysql
 
 if TYPE_CHECKING:

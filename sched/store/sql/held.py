@@ -1,4 +1,4 @@
-"""Statements for users' changes to held runs in the SQL store (`sched/store/common/held.py`)."""
+"""Statements for users' changes to held runs in the SQL store (`sched/store/common/limits/held.py`)."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
-from rota.sched.model.held import NO_QUEUE, with_queue
 from rota.sched.model.job import INHERITED
+from rota.sched.model.limits.held import NO_QUEUE, with_queue
 from rota.sched.model.run import expiry
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import portions
+from rota.sched.store.sql.by_primary_key import portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rota.sched.model.held import HeldRun
+    from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.run import Run
 
 _j, _r = t.job.c, t.run.c

@@ -12,7 +12,7 @@ from rota.sched.store.common.waiters import forget_edges, settle_all
 from rota.sched.store.sql import checkpoints
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import Delete, portions
+from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.replaced import LIVE_OR_DEAD
 from rota.sched.store.transaction import Query, Steps, transaction
 

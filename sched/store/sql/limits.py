@@ -9,22 +9,22 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.model.gates import JOB, StoredLimit, gates, is_alone, outside, place_limits
-from rota.sched.model.held import PAUSED_PREFIX
+from rota.sched.model.limits.gates import JOB, StoredLimit, gates, is_alone, outside, place_limits
+from rota.sched.model.limits.held import PAUSED_PREFIX
 from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
-from rota.sched.store.common.regate import Progress
+from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import portions
+from rota.sched.store.sql.by_primary_key import portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from rota.sched.base.ids import RunKey
-    from rota.sched.model.admission import HeldGroup
+    from rota.sched.model.limits.admission import HeldGroup
 
 
 _j, _r = t.job.c, t.run.c

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated
-from rota.sched.store.common.declarations import settle_limits, unsettled
+from rota.sched.store.common.limits.declarations import settle_limits, unsettled
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction

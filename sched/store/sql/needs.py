@@ -14,7 +14,7 @@ from rota.sched.model.run import seconds_between, shifted
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import Delete, locking, portions
+from rota.sched.store.sql.by_primary_key import Delete, locking, portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:

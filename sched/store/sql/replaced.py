@@ -9,7 +9,7 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import replacing
 from rota.sched.model.states import is_pending
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.primary import portions
+from rota.sched.store.sql.by_primary_key import portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.store.common.declarations import Declaring
 from rota.sched.store.common.find_job import Finding
 from rota.sched.store.common.limits import Limiting
+from rota.sched.store.common.limits.declarations import Declaring
 
 if TYPE_CHECKING:
     from collections import defaultdict
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
     from rota.sched.base.errors import NotFound, Refused
     from rota.sched.base.ids import RunKey
     from rota.sched.model.access import Right, Sender
-    from rota.sched.model.admission import Turns
     from rota.sched.model.edits import Cancel, Cancelled
     from rota.sched.model.filters import Selection
-    from rota.sched.model.gates import StoredLimit
+    from rota.sched.model.limits.admission import Turns
+    from rota.sched.model.limits.gates import StoredLimit
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.model.run import Run
     from rota.sched.store.transaction import Steps, Transaction

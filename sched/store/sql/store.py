@@ -44,6 +44,7 @@ from rota.sched.store.sql.link import (
     is_contention,
     is_outage,
     leave_read_only,
+    limit_connecting,
     note_writers,
     translate,
     translated,
@@ -55,7 +56,6 @@ from rota.sched.store.sql.overdue import Overdue
 from rota.sched.store.sql.reading import Reading
 from rota.sched.store.sql.submit import Submits
 from rota.sched.store.sql.sweep import Sweep
-from rota.sched.store.sql.waits import limit_connecting
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.user_writes import Write
 from sqlalchemy import exc

@@ -13,13 +13,12 @@ from rota.sched.model.needs import NEVER
 from rota.sched.model.planning import first_due
 from rota.sched.model.run import shifted
 from rota.sched.store.common.on_conflict import take_over
-from rota.sched.store.outside_transaction import apart
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.primary import Delete, locking, portions
+from rota.sched.store.sql.by_primary_key import Delete, locking, portions
 from rota.sched.store.sql.replaced import LIVE_OR_DEAD
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:

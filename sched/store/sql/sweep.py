@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.model.run import STEP_SECONDS, seconds_between, shifted
-from rota.sched.store.common.declarations import settle_limits
+from rota.sched.store.common.limits.declarations import settle_limits
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction

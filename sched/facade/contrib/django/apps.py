@@ -7,7 +7,7 @@ from django.core import checks
 from django.db import connections
 from django.db.backends.signals import connection_created
 from django.db.models.signals import pre_migrate
-from rota.contrib.django import clients, config, submitting, tables, watch_writes
+from rota.contrib.django import clients, config, handler_transaction, submitting, tables
 from rota.contrib.django.checks import check_backends, check_databases, check_settings
 from rota.sched.client import default
 
@@ -27,7 +27,7 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         pre_migrate.connect(tables.migrate, sender=self)
         tables.extend_check()
         connection_created.connect(tables.extend_flush)
-        connection_created.connect(watch_writes.watch)
+        connection_created.connect(handler_transaction.watch)
         for connection in connections.all(initialized_only=True):
-            watch_writes.watch(connection=connection)
+            handler_transaction.watch(connection=connection)
         default.use_framework(submitting.submit_call, submitting.asubmit_call, submitting.joins, clients.of_project)

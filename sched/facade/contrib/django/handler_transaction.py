@@ -6,6 +6,9 @@ The completion runs on Django's own connection, so the ORM keeps its user, its s
 from __future__ import annotations
 
 import inspect
+import logging
+import re
+import warnings
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
 from weakref import WeakKeyDictionary
@@ -18,8 +21,9 @@ from rota.sched.base.errors import NotMigrated, Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
-from rota.sched.store.common.forbid_commit import causes
+from rota.sched.store.common.forbid_commit import causes, forbidden
 from rota.sched.store.common.lent import lent
+from rota.sched.store.postgres.connections.forbid_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
 from rota.workers.running.context import RunContext
 
@@ -32,6 +36,7 @@ if TYPE_CHECKING:
     from rota.sched.store.user_writes import Write
     from rota.workers.attempts.attempt import Block
     from rota.workers.commits.connection_pools import Pools
+
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -238,3 +243,51 @@ class SandboxTransaction(DjangoTransaction):
     def _begin(self) -> Work[None]:
         yield from HandlerTransaction._begin(self)  # noqa: SLF001 - a base class
         self._enter_block()
+
+
+# Looks at Django's statements while a handler has a transaction open. Warns of writes that are not part of it.
+
+log = logging.getLogger("rota.django")
+
+_WRITE = re.compile(
+    r"(\s|--.*|/\*(?s:.*?)\*/)*+(insert|update|delete|merge|replace|truncate|with\b(?s:.*)\b(insert|(?<!for )(?<!key )update|delete))\b",
+    re.IGNORECASE,
+)
+_REPORTED: set[tuple[str, str]] = set()
+"""The handlers and databases for which this process has logged a warning."""
+
+
+def watch(*, connection: Any, **_: Any) -> None:
+    """Watches a connection of Django. The wrapper goes first, because `execute_wrapper` removes the last one."""
+    if _look not in connection.execute_wrappers:
+        connection.execute_wrappers.insert(0, _look)
+
+
+def _look(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:  # noqa: FBT001 - Django's
+    ctx = CURRENT.get()
+    if ctx is not None and (block := open_transaction(ctx)) is not None and isinstance(sql, str):
+        own = getattr(block, "database", None)
+        if own is context["connection"]:
+            if command := ending(sql):
+                raise forbidden(command)
+        elif _WRITE.match(sql):
+            _warn(ctx, context["connection"].alias, own)
+    return execute(sql, params, many, context)
+
+
+def _warn(ctx: Context, alias: str, own: Any) -> None:
+    if own is None:
+        block, remedy = "ctx.transaction()", "use rota.contrib.django.atomic() in its place"
+    elif own.alias == alias:
+        block, remedy = "the atomic() of another thread", "write in the thread of the block"
+    else:
+        block, remedy = f"atomic() on {own.alias!r}", "move the write out of the block, and make it safe to repeat"
+    text = (
+        f"handler {ctx.handler} writes to Django's database {alias!r} inside {block}, but on another connection. "
+        f"The write does not commit with the run's completion, and can happen twice: {remedy}"
+    )
+    if in_sandbox(ctx):  # test runners hide the logs of tests that pass
+        warnings.warn(text, RuntimeWarning, stacklevel=1)
+    elif (ctx.handler, alias) not in _REPORTED:
+        _REPORTED.add((ctx.handler, alias))
+        log.warning("%s", text)

@@ -1,4 +1,4 @@
-"""Held runs. `rota.sched.model.admission` decides which of them start.
+"""Held runs. `rota.sched.model.limits.admission` decides which of them start.
 
 A held run has no message and takes no slot. Its row is found by the index run_held, however many others there are. One transaction at
 a time starts held runs or changes limits: it locks the row `turns` of `rota.duty`, and only then reads which slots are free. With the
@@ -11,10 +11,10 @@ import time
 from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
-from rota.sched.model.admission import HeldGroup, Slot
 from rota.sched.model.attempts import Dispatch
+from rota.sched.model.limits.admission import HeldGroup, Slot
 from rota.sched.model.states import is_under_way, takes_slot
-from rota.sched.store.common.look import BUSY_SWEEP, SWEEP, look
+from rota.sched.store.common.limits.find_turns import BUSY_SWEEP, SWEEP, look
 from rota.sched.store.postgres.fragments import (
     HELD,
     IDLE,

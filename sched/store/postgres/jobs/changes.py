@@ -6,10 +6,19 @@ from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
+from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.states import follows_claim
 from rota.sched.store.common.changes import Paused, StoredJob
-from rota.sched.store.postgres.fragments import JOB_TO_RUN, WAKE_CHANNEL, late, sleeps_past, state_that, tick
+from rota.sched.store.postgres.fragments import (
+    JOB_TO_RUN,
+    WAKE_CHANNEL,
+    late,
+    sleeps_past,
+    state_that,
+    tick,
+)
 from rota.sched.store.postgres.jobs.access import may, rights_of
+from rota.sched.store.postgres.jobs.cancel import CANCEL_JOB, CANCEL_RUNS
 from rota.sched.store.postgres.jobs.fire_schedules import ADVANCE, arrays, cancel_replaced
 from rota.sched.store.transaction import Query, Steps
 
@@ -103,6 +112,13 @@ where id = %(id)s
 
 class Changes:
     """Users' changes to jobs, runs and queues."""
+
+    @staticmethod
+    def cancel(job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        params = {"id": job_id, "tick": tick, "running": change.running, "reason": change.why}
+        jobs = [] if tick else (yield Query(CANCEL_JOB, params))
+        ((runs, stopping, running),) = yield Query(CANCEL_RUNS, params)
+        return Cancelled(bool(jobs), runs, stopping, running)
 
     @staticmethod
     def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:

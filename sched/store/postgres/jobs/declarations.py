@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.store.postgres.jobs.submit import CANCEL_JOB
+from rota.sched.store.postgres.jobs.cancel import CANCEL_JOB
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.states import is_admitted
-from rota.sched.store.common.declarations import catch_up
+from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
     HELD,
@@ -37,10 +37,10 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     tick,
 )
+from rota.sched.store.postgres.jobs.cancel import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
 from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
 from rota.sched.store.postgres.jobs.shared import Shared
-from rota.sched.store.postgres.jobs.submit import CANCEL_RUNS
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
 

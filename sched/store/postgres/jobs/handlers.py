@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
-from rota.sched.store.common.declarations import announce_handlers
+from rota.sched.store.common.limits.declarations import announce_handlers
 from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 

@@ -1,10 +1,10 @@
-"""Statements for users' changes to held runs (`sched/store/common/held.py`)."""
+"""Statements for users' changes to held runs (`sched/store/common/limits/held.py`)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.model.held import NO_QUEUE
+from rota.sched.model.limits.held import NO_QUEUE
 from rota.sched.store.postgres.fragments import HELD, JOB_TO_RUN, SAME_JOB, SAME_RUN, array, tick
 from rota.sched.store.transaction import Query, Steps
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.model.attempts import Dispatch
-    from rota.sched.model.held import HeldRun
+    from rota.sched.model.limits.held import HeldRun
 
 # This waits for an admission that has locked a run, and then leaves the run out. Later admissions skip the runs.
 LOCK_UNPUBLISHED = f"""

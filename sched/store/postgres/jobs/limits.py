@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
-from rota.sched.model.held import PAUSED_PREFIX
 from rota.sched.model.limits import JOB, StoredLimit
-from rota.sched.store.common.regate import Progress
+from rota.sched.model.limits.held import PAUSED_PREFIX
+from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     HELD,
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
     from datetime import datetime
 
-    from rota.sched.model.admission import HeldGroup
+    from rota.sched.model.limits.admission import HeldGroup
 
 
 LOCK = "select clock_timestamp() from rota.duty where name = 'turns' for update"
@@ -55,7 +55,7 @@ update rota.run r set ready_at = case when not x.runs then greatest(clock_timest
 from x where {SAME_RUN}
 """
 
-# The progress of the pass over the held runs (sched/store/common/regate.py). REQUEST_REGATING needs no lock.
+# The progress of the pass over the held runs (sched/store/common/limits/renew_gates.py). REQUEST_REGATING needs no lock.
 REGATING = f"select case when after_job is not null then array[after_job::text, {tick('after_tick')}] end, again from rota.regating"
 NOTE_REGATING = """
 insert into rota.regating (after_job, after_tick, again) values (%s, %s, %s)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import NAME
-from rota.sched.store.common.look import Bookmarks
+from rota.sched.store.common.limits.find_turns import Bookmarks
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook
 
 if TYPE_CHECKING:

@@ -5,15 +5,16 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import TYPE_CHECKING
 
-from rota.sched.store.common.declarations import Declaring
 from rota.sched.store.common.find_job import Finding
 from rota.sched.store.common.limits import Limiting
+from rota.sched.store.common.limits.declarations import Declaring
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rota.sched.base.errors import NotFound, Refused
     from rota.sched.model.attempts import Dispatch
+    from rota.sched.model.edits import Cancel, Cancelled
     from rota.sched.model.names import HandlerRow
     from rota.sched.store.postgres.connections.link import AsyncLink
     from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
@@ -42,6 +43,11 @@ class Shared(Finding, Limiting, Declaring):
 
     @abstractmethod
     def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]: ...
+
+    # changes.py
+
+    @abstractmethod
+    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]: ...
 
     # claim.py
 

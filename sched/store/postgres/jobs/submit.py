@@ -1,4 +1,4 @@
-"""Submit and cancel.
+"""Submits.
 
 One statement stores a batch of jobs. It contains only the parts that some job of the batch needs. The unused parts would make
 the submit of one plain job 1.5 times as expensive. Most submits have one plain job, or many that differ only in their ids and
@@ -15,18 +15,12 @@ from typing import TYPE_CHECKING, Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
-from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, NewJob, repetition
 from rota.sched.model.needs import NEVER
 from rota.sched.model.planning import first_due
 from rota.sched.store.common.on_conflict import take_over
-from rota.sched.store.outside_transaction import apart
 from rota.sched.store.postgres.fragments import (
-    CANCEL_NOTE,
-    JOB_TO_HISTORY,
     JOB_TO_RUN,
-    PAST,
-    REMEMBER,
     WAKE_CHANNEL,
     array,
     columns,
@@ -39,14 +33,13 @@ from rota.sched.store.postgres.fragments import (
 )
 from rota.sched.store.postgres.jobs.access import may
 from rota.sched.store.postgres.jobs.shared import Shared
-from rota.sched.store.transaction import Query, Rows, Steps, Transaction, transaction
+from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rota.sched.base.errors import Refused
-    from rota.sched.model.edits import Cancel
 
 _PLAIN = {"id": "uuid", **INHERITED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
@@ -223,47 +216,8 @@ where j.id = x.id and j.schedule is null and (
 """
 
 
-# A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its fate. Without
-# `running`, runs that were already running stay unlocked: the transaction of a caller who replaces a job must not delay their end.
-CANCEL_RUNS = f"""
-with seen as materialized (
-  select scheduled_for, state = 'running' and not %(running)s as spared from rota.run
-  where job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s)
-),
-locked as materialized (
-  select scheduled_for, state = 'running' as runs from rota.run
-  where job_id = %(id)s and scheduled_for = any(array(select scheduled_for from seen where not spared))
-  order by scheduled_for for update
-),
-gone as (
-  delete from rota.run
-  where job_id = %(id)s and scheduled_for = any(array(select scheduled_for from locked where not runs)) returning *
-),
-past as (
-  insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-  select {PAST}, clock_timestamp(), 'cancelled', %(reason)s, errors from gone returning 1
-),
-stopping as (
-  update rota.run set cancel_requested = true, cancel_reason = coalesce(cancel_reason, %(reason)s)
-  where %(running)s and job_id = %(id)s and scheduled_for = any(array(select scheduled_for from locked where runs)) returning 1
-),
-notified as (select pg_notify('{WAKE_CHANNEL}', '{CANCEL_NOTE}' || %(id)s) where exists (select from stopping))
-select (select count(*) from past), (select count(*) from stopping) + 0 * (select count(*) from notified),
-  (select count(*) from seen where spared) + (select count(*) from locked where runs)
-"""
-
-CANCEL_JOB = f"""
-with gone as (delete from rota.job where id = %(id)s returning *),
-remembered as ({REMEMBER})
-insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
-select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0,
-  case when policy ? 'needs' then scheduled_for else next_run_at end
-from gone returning 1
-"""
-
-
 class Submits(Shared):
-    """Stores new jobs, and cancels jobs."""
+    """Stores new jobs."""
 
     def submit(
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
@@ -366,13 +320,6 @@ class Submits(Shared):
     def runner(job: NewJob) -> Steps[str | None]:
         rows = yield Query(RUNNER, [job.scope, job.key])
         return rows[0][0] if rows else None
-
-    @staticmethod
-    def cancel(job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        params = {"id": job_id, "tick": tick, "running": change.running, "reason": change.why}
-        jobs = [] if tick else (yield Query(CANCEL_JOB, params))
-        ((runs, stopping, running),) = yield Query(CANCEL_RUNS, params)
-        return Cancelled(bool(jobs), runs, stopping, running)
 
 
 @transaction(single=True, again=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from psycopg.types.json import Jsonb
-from rota.sched.store.common.declarations import settle_limits, unsettled
+from rota.sched.store.common.limits.declarations import settle_limits, unsettled
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL, tick
 from rota.sched.store.postgres.jobs.shared import Shared

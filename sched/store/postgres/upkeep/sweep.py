@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.model.run import DOUBTS, LOST_MESSAGES, STEP_SECONDS
 from rota.sched.model.states import lose
-from rota.sched.store.common.declarations import unsettled
+from rota.sched.store.common.limits.declarations import unsettled
 from rota.sched.store.postgres.fragments import (
     ALIVE,
     DEAD,

@@ -1,0 +1,137 @@
+"""Explains the runs of a job that have ended. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.base.durations import duration_text
+from rota.sched.client.explain.reasons import Reason, job_name, run_id, run_text, span_text, time_text
+from rota.sched.client.show import is_tick_of
+from rota.sched.model.attempts import is_spoiled
+from rota.sched.model.backfill import pause_at, times_since
+from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.run import seconds_between, shifted
+from rota.sched.timing.plan import series_end
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import JobView, Row
+
+LATE = 10.0
+"""A run was late if it began more than this many seconds after its due time."""
+RECENT = 86_400.0
+"""A skipped tick is explained for this many seconds, even if later ones have run."""
+_CATCHING_UP = 60.0
+"""A scheduler claims the jobs that have waited for it within this many seconds of its start."""
+
+
+def dead(run: Row) -> Reason:
+    text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
+    if is_spoiled(run.get("errors")):
+        text += " Its transaction has committed, so submit a job for the rest of its work."
+        return Reason("dead", text, f"rota discard {run_id(run)}")
+    return Reason("dead", text, f"rota redrive {run_id(run)}")
+
+
+def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Reason]:
+    """Explains the latest ended run, and the latest skipped one if that was recent. `job` is the job's row, if it has one."""
+    history = _without_backfilled(view)
+    last = next(iter(history), None)
+    skipped = next((run for run in history if run["outcome"] == "skipped"), None)
+    if skipped and (skipped is last or seconds_between(skipped["ended_at"], status.now) < RECENT):
+        yield _skipped(skipped, view, job)
+        yield from _missed(skipped, job)
+    if last and last is not skipped:
+        yield _ended(last, status, final=not (job or view.runs))
+        if last["outcome"] == "expired" or (last["outcome"] != "succeeded" and view.job is None):
+            yield from _missed(last, job)
+
+
+def _without_backfilled(view: JobView) -> list[Row]:
+    """The ended runs, without those whose tick a backfill has run again."""
+    seen, found = {run["scheduled_for"] for run in (*view.runs, *view.dead) if run.get("backfill")}, []
+    for run in view.history:
+        if run["scheduled_for"] not in seen:
+            found.append(run)
+        if run.get("backfill"):
+            seen.add(run["scheduled_for"])
+    return found
+
+
+def _missed(run: Row, job: Row | None) -> Iterator[Reason]:
+    """Names the backfill for a tick that has not succeeded, or for a series that begins with it, if that backfill would work."""
+    first, reason = run["scheduled_for"], run["reason"] or ""
+    if job and is_tick_of(job, first) and times_since(job["changes"]) <= first:
+        last = series_end(reason) or first
+        text = f"A backfill runs {'this tick under its' if first == last else 'these ticks under their'} original time."
+        yield Reason("missed", text, f"rota backfill {job_name(job)} --from {first} --to {last}")
+
+
+def _skipped(run: Row, view: JobView, job: Row | None) -> Reason:
+    policy, _, why = (run["reason"] or "").partition(": ")
+    at = run["ended_at"]
+    other = next((each for each in view.history if each["begun_at"] and each["begun_at"] < at < each["ended_at"]), None)
+    more = f" {run_text(other)} ended at {time_text(other['ended_at'])}." if other and policy == "overlap" else ""
+    if job and policy == "misfire" and (pause := pause_at(job["changes"], run["scheduled_for"])):
+        more = f" {pause['by']} had paused the job at {time_text(pause['at'])}."
+    return Reason("skipped", f"{run_text(run)} did not start: {why or policy}.{more}", _skip_less(job, policy))
+
+
+def _skip_less(job: Row | None, policy: str) -> str:
+    """The update that keeps a schedule from skipping ticks under this policy. Empty if there is none."""
+    schedule = job and stored_schedule(job["schedule"])
+    if not (job and schedule):
+        return ""
+    if policy == "overlap" and schedule.overlap != "wait":
+        return f"rota update {job_name(job)} --overlap wait"
+    if policy == "misfire" and schedule.misfire != "run_all":
+        return f"rota update {job_name(job)} --misfire run_all"
+    if policy == "misfire" and schedule.catchup_window is not None:
+        return f"rota update {job_name(job)} --catchup-window none"
+    return ""
+
+
+def _ended(run: Row, status: StatusView, *, final: bool) -> Reason:
+    end = " No other run is planned." if final else ""
+    if run["outcome"] != "succeeded":
+        why = f": {run['reason']}" if run["reason"] else ""
+        return Reason(run["outcome"], f"{run_text(run)} ended at {time_text(run['ended_at'])}{why}.{end}")
+    text = (
+        f"{run_text(run)} began at {time_text(run['begun_at'])} and took {span_text(run['begun_at'], run['ended_at'])}."
+    )
+    known = run["claimed_at"] and run["begun_at"]  # a row that someone has edited may lack them
+    if not known or seconds_between(run["due_at"], run["begun_at"]) < LATE:
+        return Reason("succeeded", f"{text}{end}")
+    return Reason("ran_late", f"{text} It was due at {time_text(run['due_at'])}, {_delay(run, status)}{end}")
+
+
+def _delay(run: Row, status: StatusView) -> str:
+    """Says what a late run has waited for. History does not record what kept it in the store, so this names what is known."""
+    if run["errors"]:
+        return f"and had to start again: `rota show {run_id(run)}` says why."
+    claim, begin = span_text(run["due_at"], run["claimed_at"]), span_text(run["claimed_at"], run["begun_at"])
+    names = {f"queue:{run['queue']}", f"tenant:{run['tenant']}"}
+    limits = [each["name"] for each in status.limits if each["name"] in names or run["handler"] in each["handlers"]]
+    if not limits and _lacked_scheduler(run, status):
+        return f"waited {claim} for a scheduler, and then {begin} for a worker."
+    text = f"waited {claim} in the store, and then {begin} for a worker."
+    if seconds_between(run["due_at"], run["claimed_at"]) < LATE:
+        return text
+    if limits:
+        return f"{text} It had to pass limit {' and limit '.join(limits)}."
+    return f"{text} A pause, `overlap`, a full queue or an outage keeps a run in the store."
+
+
+def _lacked_scheduler(run: Row, status: StatusView) -> bool:
+    """Whether the oldest scheduler started after the run was due, and claimed it at once."""
+    started = min((each["started_at"] for each in status.members if each["kind"] == "scheduler"), default=None)
+    return started is not None and run["due_at"] < started <= run["claimed_at"] < shifted(started, _CATCHING_UP)
+
+
+def forgotten(status: StatusView) -> Reason:
+    keep = status.history.get("keep_s")
+    kept = f"Rota keeps ended runs for {duration_text(keep)}" if keep else "Rota has deleted its ended runs"
+    text = f"No job or run has this id. {kept}, so it ended earlier, or was never submitted."
+    return Reason("unknown", text, "rota export --list")

@@ -1,0 +1,197 @@
+"""Explains what a live run waits for. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, assert_never
+
+from rota.sched.base.durations import count_text, rough_text
+from rota.sched.base.ids import short
+from rota.sched.base.shell import word
+from rota.sched.client.explain.reasons import (
+    Reason,
+    missing_members,
+    queue_of,
+    queue_paused,
+    run_id,
+    run_text,
+    serve,
+    span_text,
+    time_text,
+    unserved,
+)
+from rota.sched.model.limits.held import is_paused
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rota.sched.model.states import State
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import Row
+
+
+def of_run(run: Row, job: Row | None, status: StatusView) -> list[Reason]:
+    """All reasons of a live run. `job` is the row of its schedule, if the caller explains that, too."""
+    state: State = run["state"]
+    match state:
+        case "held":
+            found = [*_paused(run, job), *_in_store(run, status, due=True), *_refused(run), *_held(run)]
+        case "retrying":
+            found = _retrying(run, status)
+        case "running":
+            found = [_running(run, status)]
+        case "waiting":
+            first, *others = _waiting(run, status)
+            found = [first._replace(text=first.text + _interrupted(run)), *others]
+        case _:
+            assert_never(state)
+    return found
+
+
+def _in_store(run: Row, status: StatusView, *, due: bool) -> Iterator[Reason]:
+    """The reasons why no scheduler publishes a run that has no message, or no worker would receive it."""
+    queue = queue_of(run["queue"], status)
+    if queue.get("paused"):
+        yield queue_paused(queue)
+    if due:
+        yield from missing_members(_due(run), run["queue"], status)
+    if due and queue.get("capped"):
+        yield Reason("queue_full", f"Queue {run['queue']} is full, so its runs wait in the store.", "rota status")
+
+
+def _due(run: Row) -> str:
+    return f"{run_text(run)} has been due since {time_text(run['due_at'])}."
+
+
+def _refused(run: Row) -> Iterator[Reason]:
+    """Says that workers have given a run back, because their code does not know its handler or an argument."""
+    queue, last = run["queue"], _last_error(run)
+    if last.get("type") == "UnknownArgument" and last.get("interruption"):
+        text = f"A worker has deferred {run_text(run, 'the')}, because it does not know an argument: {last['message']}."
+        yield Reason("unknown_argument", f"{text} The run needs a worker with newer code.", serve(queue))
+    elif run["unknown_since"]:
+        text = f"{run_text(run)} needs handler {run['handler']}. No worker of queue {queue} has had it since"
+        yield Reason("no_handler", f"{text} {time_text(run['unknown_since'])}.", serve(queue))
+
+
+# Held runs.
+
+
+def _paused(run: Row, job: Row | None) -> Iterator[Reason]:
+    if is_paused(run) and not (job and job["paused"]):
+        text = f"{run_text(run)} waits, because its job is paused."
+        if run.get("paused_by"):
+            why = f": {run['paused_reason']}" if run["paused_reason"] else ""
+            text = f"{run['paused_by']} paused it at {time_text(run['paused_at'])}{why}."
+        yield Reason("paused", text, f"rota resume {short(run['job_id'])}")
+
+
+def _held(run: Row) -> Iterator[Reason]:
+    """A reason for each limit that has no room. If all have room, the run's turn comes next."""
+    waits = run["waits"]
+    ahead = f" {count_text(waits['ahead'], 'run is', 'runs are')} ahead of it." if waits["ahead"] else ""
+    if "all" in waits and not waits["all"] and is_paused(run):
+        return
+    for n, cause in enumerate(waits.get("all") or [waits]):
+        reason = _limit(run, cause)
+        yield reason if n else reason._replace(text=reason.text + ahead)
+
+
+def _limit(run: Row, cause: Row) -> Reason:
+    limit, why = cause["limit"], cause["why"]
+    if limit == "overlap":
+        text = f"{run_text(run)} waits until another run of this job has ended."
+        return Reason("overlap", text, f"rota show {short(run['job_id'])}")
+    if limit == "replaced" and cause.get("ended"):
+        return Reason("due", f"{run_text(run)} waits for its turn. The job that it replaces has ended.", "rota status")
+    if limit == "replaced":
+        before = (run["policy"] or {}).get("after")
+        text = f"{run_text(run)} waits for the job that it replaces, which finishes its attempt first."
+        return Reason("replaces", text, f"rota explain {before}" if before else "rota runs --state running")
+    text = f"Limit {limit} has held {run_text(run, 'the')} since {time_text(run['due_at'])}: {why}."
+    return Reason("held", text, _more_room(run, cause))
+
+
+def _more_room(run: Row, cause: Row) -> str:
+    """The command that lets a run pass a limit."""
+    limit, why, key = cause["limit"], cause["why"], cause.get("key")
+    of_key = f" --key={word(key)}" if key is not None else ""
+    if cause.get("paused") or why.startswith(("paused", "its breaker")):
+        return f"rota limits resume {limit}{of_key if cause.get('paused') == 'key' else ''}"
+    if why.startswith("the runs before it"):
+        return f"{serve(run['queue'])} --concurrency N"
+    if why.startswith("its rate"):
+        return f"rota limits set {limit}{of_key if why.startswith('its rate of') else ''} --rate N/s"
+    if why.endswith("are active"):
+        return f"rota limits set {limit}{of_key if ' runs of ' in why else ''} --running N"
+    return "rota limits list"
+
+
+# Other runs.
+
+
+def _retrying(run: Row, status: StatusView) -> list[Reason]:
+    due, error = (run["retry_at"] or "") <= status.now, _last_error(run)
+    why = f"failed with {error['type']}: {error['message']}" if error.get("type") else "did not finish"
+    text = f"Attempt {run['attempt']} of {run_text(run, 'the')} {why}."
+    if error.get("interruption"):
+        text = f"{run_text(run)} waits, because {error['message']}."
+    again = f"The next attempt starts at {time_text(run['retry_at'])}."
+    found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]
+    found = found or [Reason("retrying", f"{text} {again}", f"rota {'show' if due else 'retry'} {run_id(run)}")]
+    if run["ready_at"]:
+        return [*_in_store(run, status, due=due), *found]
+    return [_no_worker(run), *found] if due and unserved(run["queue"], status) else found
+
+
+def _running(run: Row, status: StatusView) -> Reason:
+    member = next((each for each in status.members if each["id"] == run["owner"]), None)
+    since = f"{time_text(run['begun_at'])}, {span_text(run['begun_at'], status.now)} ago"
+    if member is None or member["state"] != "live":
+        text = f"{run_text(run)} began at {since}. Its worker {run['owner']} sends no heartbeats, so another one will run it again."
+        return Reason("worker_gone", text, "rota status")
+    where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
+    beat = f"Its last heartbeat came {rough_text(member['beat_s'])} ago."
+    return Reason(
+        "running", f"{run_text(run)} began at {since}, on {where}. {beat}", f"rota cancel {run_id(run)} --running"
+    )
+
+
+def _last_error(run: Row) -> Row:
+    """The latest entry of a run. Empty if there is none, or if someone has edited the row."""
+    last = (run["errors"] or [{}])[-1]
+    return last if isinstance(last, dict) else {}
+
+
+def _interrupted(run: Row) -> str:
+    """Says what interrupted the run, if its latest entry is an interruption and not an error."""
+    last = _last_error(run)
+    if run.get("backfill") and not last:
+        return f" It was {run['backfill']}."
+    return f" It starts again, because {last['message']}." if last.get("interruption") else ""
+
+
+def _waiting(run: Row, status: StatusView) -> list[Reason]:
+    found = list(_refused(run))
+    if run["ready_at"]:
+        due = run["ready_at"] <= status.now
+        found += _in_store(run, status, due=due)
+        if not due:
+            return [*found, Reason("not_due", f"{run_text(run)} starts at {time_text(run['ready_at'])}.")]
+        return found or [Reason("due", f"{_due(run)} A scheduler takes it next.", "rota status")]
+    if unserved(run["queue"], status):
+        found.append(_no_worker(run))
+    return found or [_no_free_worker(run, status)]
+
+
+def _no_worker(run: Row) -> Reason:
+    text = (
+        f"{run_text(run)} was due at {time_text(run['due_at'])} and is in queue {run['queue']}, which no worker serves."
+    )
+    return Reason("no_worker", text, serve(run["queue"]))
+
+
+def _no_free_worker(run: Row, status: StatusView) -> Reason:
+    ready = queue_of(run["queue"], status).get("ready")
+    ahead = f" {count_text(ready, 'message is', 'messages are')} in the queue." if ready else ""
+    text = f"{run_text(run)} has waited {span_text(run['claimed_at'], status.now)} for a free worker of queue {run['queue']}."
+    return Reason("waits_for_worker", text + ahead, f"{serve(run['queue'])} --concurrency N")

@@ -1,0 +1,59 @@
+"""Explains a job that waits for other jobs. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.base.ids import short
+from rota.sched.client.explain.ended import dead as of_dead
+from rota.sched.client.explain.reasons import Reason
+from rota.sched.model.attempts import is_spoiled
+from rota.sched.model.needs import OPEN
+
+if TYPE_CHECKING:
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import JobView
+
+
+def _counts(view: JobView) -> tuple[int, int, int]:
+    """The numbers of all members, of those that the job waits for, and of the dead ones among these."""
+    assert view.job is not None
+    assert view.needs is not None
+    states = view.needs["states"]
+    dead = states.get("dead", 0) if view.job["policy"]["needs"] == "success" else 0
+    return view.needs["members"], dead + sum(states.get(state, 0) for state in OPEN), dead
+
+
+def waits_text(view: JobView) -> str:
+    """The progress of a job that has `needs`, such as `waits for 3 of 10,000 jobs; one is dead`."""
+    members, left, dead = _counts(view)
+    text = f"waits for {left:,} of {members:,} job{'s' * (members != 1)}"
+    return f"{text}; {'one is' if dead == 1 else f'{dead:,} are'} dead" if dead else text
+
+
+def of_waiter(view: JobView, status: StatusView) -> Reason:
+    assert view.needs is not None
+    (_, left, dead), job = _counts(view), short(view.id)
+    if dead:
+        remedy = f"rota redrive {view.needs['dead'][0]}" if dead == 1 else f"rota redrive --members-of {job}"
+        return Reason("dead_member", f"It {waits_text(view)}.", remedy)
+    if left:
+        return Reason("needs", f"It {waits_text(view)}.", f"rota members {job}")
+    text = "All jobs that it needs have ended."
+    if "no_scheduler" in status.degraded:
+        return Reason("no_scheduler", f"{text} No scheduler is running.", "rota scheduler")
+    more = "A scheduler decides about it once their results are stored."
+    return Reason("needs", f"{text} {more}", "rota status")
+
+
+def of_member(member: str, reason: Reason) -> Reason:
+    """The reason of a member, as one of its waiter."""
+    return reason._replace(text=f"It needs job {short(member)}: {reason.text}")
+
+
+def with_dead_member(reason: Reason, member: JobView) -> Reason:
+    """A member that has failed after its completion cannot be redriven, so its own remedy applies."""
+    if reason.code != "dead_member" or not (member.dead and is_spoiled(member.dead[0].get("errors"))):
+        return reason
+    own = of_dead(member.dead[0])
+    return Reason(reason.code, f"{reason.text} {own.text}", own.remedy)

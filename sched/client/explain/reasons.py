@@ -1,0 +1,103 @@
+"""The reasons that `explain` gives, and those that jobs and runs share. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from rota.sched.base.durations import rough_text
+from rota.sched.base.ids import short
+from rota.sched.model.run import seconds_between
+from rota.sched.store.status import DEGRADED
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import Row
+
+TROUBLE = ("foreign_vhost", "broker", "broker_blocked", "lease", "stalled")
+"""The conditions in `StatusView.degraded` that delay every job that is due."""
+
+
+class Reason(NamedTuple):
+    """A reason why a job has not run, or a fact about its runs.
+
+    code: a word for scripts, such as `no_worker`.
+    text: the explanation, in whole sentences.
+    remedy: the command that helps. Empty if there is none.
+    """
+
+    code: str
+    text: str
+    remedy: str = ""
+
+    @property
+    def title(self) -> str:
+        """The code as words: `No worker`."""
+        return self.code.replace("_", " ").capitalize()
+
+
+def queue_paused(queue: Row) -> Reason:
+    return Reason("paused", pause_text(queue, f"queue {queue['name']}"), f"rota resume --queue {queue['name']}")
+
+
+def pause_text(row: Row, what: str) -> str:
+    why = f": {row['paused_reason']}" if row["paused_reason"] else ""
+    return f"{row['paused_by'] or 'Rota'} paused {what} at {time_text(row['paused_at'])}{why}."
+
+
+def missing_members(due: str, queue: str, status: StatusView) -> Iterator[Reason]:
+    """The members that a due job or run needs to leave the store and start. `due` is a sentence about it."""
+    if "no_scheduler" in status.degraded:
+        yield Reason("no_scheduler", f"{due} No scheduler is running.", "rota scheduler")
+    if unserved(queue, status):
+        yield Reason("no_worker", f"No worker serves queue {queue}.", serve(queue))
+
+
+def unserved(queue: str, status: StatusView) -> bool:
+    """Whether a queue has no worker."""
+    return "no_worker" in status.degraded or queue_of(queue, status).get("consumers") == 0
+
+
+def serve(queue: str) -> str:
+    """The command that starts a worker for a queue."""
+    return f"rota worker MODULE:app --queue {queue}"
+
+
+def trouble(status: StatusView) -> Iterator[Reason]:
+    for code in TROUBLE:
+        if code in status.degraded:
+            meaning, advice = DEGRADED[code]
+            yield Reason(code, f"{meaning[0].upper()}{meaning[1:]}: {advice}.", "rota doctor")
+
+
+# Words.
+
+
+def run_text(run: Row, article: str = "The") -> str:
+    return f"{article} run of {time_text(run['scheduled_for'])}"
+
+
+def run_id(run: Row) -> str:
+    return f"{short(run['job_id'])}@{run['scheduled_for']}"
+
+
+def job_name(job: Row) -> str:
+    """A job as the argument of a command, in which a name with a leading dash would be an option."""
+    return str(job["name"]) if job["name"] and not job["name"].startswith("-") else short(job["id"])
+
+
+def queue_of(name: str, status: StatusView) -> Row:
+    return next((each for each in status.queues if each["name"] == name), {"name": name, "paused_by": None})
+
+
+def time_text(at: str | None) -> str:
+    """A time. Someone may have edited the row by hand, and then it may have none."""
+    return f"{at[:19].replace('T', ' ')} UTC" if at else "an unknown time"
+
+
+def span_text(start: str, end: str) -> str:
+    try:
+        return rough_text(max(0.0, seconds_between(start, end)))
+    except (TypeError, ValueError):  # as above
+        return "an unknown time"

@@ -1,0 +1,70 @@
+"""Explains the next run of a job that has not ended. Pure."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import RotaError
+from rota.sched.client.explain.reasons import (
+    Reason,
+    job_name,
+    missing_members,
+    pause_text,
+    queue_of,
+    queue_paused,
+    span_text,
+    time_text,
+)
+from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.ticks import fires
+
+if TYPE_CHECKING:
+    from rota.sched.store.status import StatusView
+    from rota.sched.store.views import Row
+
+
+def blocked(job: Row, status: StatusView) -> list[Reason]:
+    """The reasons why the next run cannot start, although it is due or would be. Empty if it only is not due yet."""
+    name, queue, found = job_name(job), queue_of(job["queue"], status), []
+    if job["paused"]:
+        broken = not job["paused_by"] and job["schedule"] is not None and stored_schedule(job["schedule"]) is None
+        remedy = f"rota update {name} --cron EXPRESSION" if broken else f"rota resume {name}"
+        found.append(Reason("paused", pause_text(job, "it"), remedy))
+    if job["queue_paused"]:
+        found.append(queue_paused(queue))
+    if job["held"]:
+        text = "A run is due, but the previous one has not ended, and `overlap` allows only one at a time."
+        return [*found, Reason("overlap", text, f"rota runs --job {name}")]
+    if (job["next_run_at"] or "") > status.now:
+        return found
+    since = f"It has been due since {time_text(job['next_run_at'])}."
+    found += missing_members(since, job["queue"], status)
+    if queue.get("capped"):
+        text = f"{since} Queue {job['queue']} is full, so it waits in the store."
+        found.append(Reason("queue_full", text, "rota status"))
+    if all(reason.code == "no_worker" for reason in found):
+        found.insert(0, Reason("due", f"{since} A scheduler takes it next.", "rota status"))
+    return found
+
+
+def not_due(job: Row, now: str, *, live: bool) -> Reason:
+    """Says when the next run is. `live`: the job has a live run, next to which `overlap` can forbid an extra one."""
+    at, name = f"{time_text(job['next_run_at'])}, in {span_text(now, job['next_run_at'])}", job_name(job)
+    if job["schedule"] is None:
+        return Reason("not_due", f"It runs at {at}.", f"rota update {name} --in 0s")
+    schedule = stored_schedule(job["schedule"])
+    refused = live and schedule is not None and schedule.overlap != "allow"
+    return Reason("not_due", f"The next run is at {at}{_local(job)}.", "" if refused else f"rota trigger {name}")
+
+
+def _local(job: Row) -> str:
+    """The local time of the next tick, and what a clock change does to it."""
+    try:
+        schedule, tick = Schedule.from_json(job["schedule"]), datetime.fromisoformat(job["scheduled_for"])
+        (fire,) = fires(schedule, tick - timedelta(microseconds=1), 1)
+    except (RotaError, ValueError, TypeError):  # the row was edited by hand
+        return ""
+    local = "" if schedule.tz == "UTC" else f" ({fire.local:%H:%M} in {schedule.tz})"
+    return f"{local}, {fire.note}" if fire.note else local

@@ -1,0 +1,290 @@
+"""Limits: how many runs may be active at once, how many may start per second, and when to pause. Pure.
+
+A limit applies to the handlers that name it (`Limit`), to a queue (`queue:NAME`), or to a tenant (`tenant:NAME`). Users set the
+limits of queues and tenants with `rota limits`, and can override those of handlers. `admission.py` decides which runs may start.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import MOST, check_count, check_filled, check_text, quoted
+from rota.sched.base.durations import UNITS, duration_text
+from rota.sched.base.errors import NotFound, UsageError
+from rota.sched.base.ids import check_name
+from rota.sched.model.limits.breaker import NEVER, Breaker, PauseLimit, ReportOutcomes
+from rota.sched.model.limits.gates import (
+    GATES_LIMIT,
+    JOB,
+    KEY_LIMIT,
+    StoredLimit,
+    gates,
+    given_key,
+    only_alone,
+    outside,
+)
+from rota.sched.model.names import similar
+from rota.sched.model.policy import given
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+
+__all__ = [
+    "GATES_LIMIT",
+    "JOB",
+    "KEY_LIMIT",
+    "NEVER",
+    "Breaker",
+    "Each",
+    "EnforceLimits",
+    "Limit",
+    "LimitChange",
+    "PauseLimit",
+    "ReportOutcomes",
+    "SetLimit",
+    "StoredLimit",
+    "UnsetLimit",
+    "announced",
+    "changed",
+    "check_limit_name",
+    "gates",
+    "only_alone",
+    "outside",
+    "per_second",
+    "rate_text",
+    "rules_text",
+]
+"""Stores of other people also import the names of `breaker.py` and `gates.py` from here."""
+
+_RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)/([smhd])", re.ASCII)
+
+
+def per_second(rate: float | str | None, what: str) -> float | None:
+    """Parses a rate such as "100/s", "10/m" or 2.5, which means per second. Raises UsageError if it is invalid."""
+    if rate is None:
+        return None
+    found = _RATE.fullmatch(rate.replace(" ", "")) if isinstance(rate, str) else None
+    number = float(found[1]) / UNITS[found[2]] if found else rate
+    if isinstance(number, bool) or not isinstance(number, int | float) or not 1e-6 <= number <= MOST:
+        raise UsageError(f"{what} is {quoted(rate)}: give text such as '100/s', '10/m' or '500/h'")
+    return float(number)
+
+
+@dataclass(frozen=True, slots=True)
+class Each:
+    """The part of a `Limit` that applies to each key.
+
+    Args:
+        running: the most runs of a key at a time.
+        rate: the most starts of a key, such as "10/s".
+    """
+
+    running: int | None = None
+    rate: float | str | None = None
+
+    def __post_init__(self) -> None:
+        _check_numbers(self, "Each")
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    """Limits the runs of one or more handlers. Runs beyond the limit wait in the store, in the state `held`.
+
+        stripe = Limit("stripe", running=20, rate="100/s", key="customer_id", each=Each(running=2))
+
+        @app.handler(queue="billing", limit=stripe)
+        def refund(customer_id: int, cents: int) -> None: ...
+
+    Args:
+        name: the name of the limit. Handlers with the same limit share it.
+        running: the most runs at a time. A run that waits for a retry does not count.
+        rate: the most starts, such as "100/s". Nothing is dropped, the runs start later.
+        key: the name of an argument, or "tenant". Runs with different keys take turns.
+        each: the limit of each key.
+        breaker: pauses the limit while a service is away.
+
+    `rota limits set` changes these numbers without a deployment.
+    """
+
+    name: str
+    running: int | None = None
+    rate: float | str | None = None
+    key: str | None = None
+    each: Each | None = None
+    breaker: Breaker | None = None
+
+    def __post_init__(self) -> None:
+        check_name(self.name, "limit name")
+        _check_numbers(self, f"limit {self.name}:")
+        for name, kind in (("each", Each), ("breaker", Breaker)):
+            value = getattr(self, name)
+            if value is not None and not isinstance(value, kind):
+                raise UsageError(f"limit {self.name}: {name} is {quoted(value)}: give {kind.__name__}(...)")
+        if self.key is not None:
+            check_text(self.key, f"limit {self.name}: key", 100)
+            check_filled(self.key, f"limit {self.name}: key")
+        elif self.each is not None:
+            raise UsageError(f"limit {self.name} has each, but no key: give key= the name of an argument, or 'tenant'")
+        elif self.breaker is not None and self.breaker.per_key:
+            raise UsageError(
+                f"limit {self.name} has a breaker with per_key, but no key: give key= the name of an argument, or 'tenant'"
+            )
+
+    def rules(self) -> dict[str, Any]:
+        """Returns the numbers for the store."""
+        breaker = self.breaker and self.breaker.rules()
+        each = self.each and given({"running": self.each.running, "rate": self.each.rate})
+        return given({"running": self.running, "rate": self.rate, "key": self.key, "each": each, "breaker": breaker})
+
+
+def _check_numbers(limit: Limit | Each, what: str) -> None:
+    if limit.running is not None:
+        check_count(limit.running, f"{what} running")
+    object.__setattr__(limit, "rate", per_second(limit.rate, f"{what} rate"))
+
+
+# Changes.
+
+
+@dataclass(frozen=True, slots=True)
+class EnforceLimits:
+    """Applies new limits to runs that were published before. Do this in a transaction of its own, after the limits are stored."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetLimit:
+    """Sets rules of a limit, or of one of its keys. None keeps a rule."""
+
+    name: str
+    key: str | None = None
+    running: int | None = None
+    rate: float | str | None = None
+    weight: int | None = None
+
+    def __post_init__(self) -> None:
+        check_limit_name(self.name)
+        for name in ("running", "weight"):
+            if getattr(self, name) is not None:
+                check_count(getattr(self, name), name)
+        object.__setattr__(self, "rate", per_second(self.rate, "rate"))
+        if self.key is not None:
+            check_text(self.key, "key", MOST)
+        elif self.weight is not None:
+            raise UsageError("weight is for the turns of a key: give a key, too")
+        if not self.rules:
+            raise UsageError("nothing to set: give running, rate, or a key with its weight")
+
+    @property
+    def rules(self) -> dict[str, Any]:
+        return given({"running": self.running, "rate": self.rate, "weight": self.weight})
+
+    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:  # noqa: ARG002 - as the others
+        if self.key is None:
+            return replace(old, own={**old.own, **self.rules})
+        if old.key is None:
+            raise UsageError(f"limit {old.name} has no keys: leave out the key, or give the limit a key in the code")
+        keys = dict(old.own.get("keys", {}))
+        key = given_key(self.key)
+        keys[key] = {**keys.get(key, {}), **self.rules}
+        return replace(old, own={**old.own, "keys": keys})
+
+
+@dataclass(frozen=True, slots=True)
+class UnsetLimit:
+    """Removes the rules that users have set for a limit, or for one of its keys. Those from the code apply again."""
+
+    name: str
+    key: str | None = None
+
+    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:  # noqa: ARG002
+        if self.key is None:
+            return replace(old, own={})
+        names = {given_key(self.key), self.key}  # version 0.2.0 stored a key as it was given
+        keys = {key: rules for key, rules in old.own.get("keys", {}).items() if key not in names}
+        return replace(
+            old, own={**{k: v for k, v in old.own.items() if k != "keys"}, **({"keys": keys} if keys else {})}
+        )
+
+
+LimitChange = SetLimit | UnsetLimit | PauseLimit | ReportOutcomes | EnforceLimits
+
+
+def changed(
+    known: Mapping[str, StoredLimit], change: SetLimit | UnsetLimit | PauseLimit | ReportOutcomes, now: datetime
+) -> StoredLimit:
+    """Returns a limit after a change. Raises NotFound for an unknown limit, unless the change can create it."""
+    old = known.get(change.name)
+    if old is None and isinstance(change, ReportOutcomes):
+        return StoredLimit(change.name)  # the limit was removed meanwhile
+    if old is None and (change.name.partition(":")[1] == "" or isinstance(change, UnsetLimit)):
+        names = sorted(name for name in known if not name.startswith("key:"))  # those are pauses of single keys
+        listed = f"known: {similar(change.name, names)}" if names else "there are no limits yet"
+        raise NotFound(
+            f"limit {change.name!r} is unknown ({listed}): a worker announces the limits of its handlers; "
+            "queue:NAME and tenant:NAME limit a queue or tenant"
+        )
+    return change.apply(old or StoredLimit(change.name), now)
+
+
+def announced(known: Mapping[str, StoredLimit], handlers: Mapping[str, Mapping[str, Any]]) -> dict[str, StoredLimit]:
+    """Returns the limits that change when a worker announces its handlers. `handlers` maps each to its options.
+
+    The last announcement wins. This is for stores that do not know which workers declare a limit (declarations.py).
+    """
+    found = dict(known)
+    for handler, options in handlers.items():
+        mine = dict(options.get("limit") or {})
+        name = mine.pop("name", None)
+        for other in [each for each in found.values() if handler in each.handlers and each.name != name]:
+            found[other.name] = replace(other, handlers=[each for each in other.handlers if each != handler])
+        if name is not None:
+            old = found.get(name, StoredLimit(name))
+            found[name] = replace(old, handlers=sorted({*old.handlers, handler}), code=mine)
+    return {name: limit for name, limit in found.items() if limit != known.get(name)}
+
+
+def check_limit_name(name: str) -> str:
+    """Checks the name of a limit: NAME, queue:NAME or tenant:NAME."""
+    kind, mark, rest = name.partition(":") if isinstance(name, str) else ("", "", "")
+    if mark and kind not in {"queue", "tenant"}:
+        raise UsageError(f"limit {quoted(name)}: give the name of a limit, queue:NAME or tenant:NAME")
+    check_name(rest if mark else name, kind if mark else "limit name")
+    return name
+
+
+def rules_text(limit: StoredLimit) -> str:
+    """Describes the rules of a limit for people."""
+    rule, each = limit.rule(), limit.rule("")
+    parts = [_numbers(rule)]
+    if limit.key:
+        parts.append(f"by {limit.key}" + (f" (each {text})" if (text := _numbers(each)) else ""))
+    for key, own in sorted(limit.own.get("keys", {}).items()):
+        parts.append(f"{'keys that begin with ' if len(key) == KEY_LIMIT else ''}{key}: {_numbers(own)}")
+    if breaker := rule.get("breaker"):
+        parts.append(
+            f"breaker pauses {'a key ' if breaker.get('per_key') else ''}for {duration_text(breaker['pause'])}"
+        )
+    if "except" in limit.code and not limit.handlers:
+        parts.append("no handler has this limit")
+    return ", ".join(filter(None, parts))
+
+
+def _numbers(rule: Mapping[str, Any]) -> str:
+    texts = {"running": "{} running", "rate": "{}", "weight": "weight {}"}
+    values = {**rule, "rate": rule.get("rate") and rate_text(rule["rate"])}
+    return ", ".join(text.format(values[name]) for name, text in texts.items() if values.get(name))
+
+
+def rate_text(rate: float) -> str:
+    """Formats a rate: 2.0 is `2/s`, and 0.5 is `30/m`."""
+    whole = (
+        unit
+        for unit in "smh"
+        if rate * UNITS[unit] > 0.9 and abs(rate * UNITS[unit] - round(rate * UNITS[unit])) < 1e-6
+    )
+    unit = next(whole, "d")
+    return f"{rate * UNITS[unit]:g}/{unit}"

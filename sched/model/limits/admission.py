@@ -1,0 +1,310 @@
+"""Decides which held runs may start. Pure.
+
+A run that has limits waits as `held` until each of them has room. The rows of runs that are waiting for a worker or running are the
+slots, so there is no counter that could drift. Keys take turns: the next key in line gets the next free slot.
+
+A plan sees all groups of a limit with few keys. Of a limit with many, it sees only a `Window`: the keys that are next in line.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections import Counter, defaultdict, deque
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.model.limits import JOB, rules_text
+from rota.sched.model.limits.circuit import KEY_ROW, LEVELS
+from rota.sched.model.limits.gauge import SLACK, measure, wait_of
+from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, shared_in, turn_in, turn_place
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+    from datetime import datetime
+
+    from rota.sched.model.limits import StoredLimit
+    from rota.sched.model.limits.circuit import Circuit
+    from rota.sched.model.limits.gauge import Gauge
+
+    States = Mapping[str, Mapping[str, Any]]
+
+__all__ = [
+    "AGAIN",
+    "LEVELS",
+    "PACE",
+    "SLACK",
+    "HeldGroup",
+    "Lane",
+    "Slot",
+    "Turns",
+    "Window",
+    "held_by",
+    "overview",
+    "plan",
+]
+
+PACE = 0.025
+"""The shortest pause between two looks at held runs, in seconds. Under a high rate, several start at once."""
+AGAIN = 1.0
+"""The longest pause between two looks at held runs, in seconds."""
+PLACE = "place"
+"""The entry in the state of a limit with many keys: where its next window begins, and the starts that are left of the turn there."""
+
+Lane = HeldGroup
+"""The former name, which stores of other people import."""
+
+
+class Window(NamedTuple):
+    """The next part of a line that is too long to read. Each of its keys gets one turn.
+
+    name: the first limit of its groups, or the prefix of tenants or jobs.
+    groups: in the order of their turns.
+    spare: other groups of the line. They get the remaining room if fewer than `enough` runs of `groups` can start.
+    """
+
+    name: str
+    groups: Sequence[HeldGroup]
+    spare: Sequence[HeldGroup] = ()
+    enough: int = 1
+
+
+class Turns(NamedTuple):
+    """The runs that may start now.
+
+    take: how many runs of each group.
+    states: the new states of limits, if they have changed.
+    wait: the time in seconds after which more runs may start.
+    soonest: the time in seconds until a run that is still held has room. Infinite if each of them waits for the end of a run.
+    probes: the groups whose runs try whether a service is back. Those that have not been tried for the longest time go first.
+    stops: the windows that have run out of room, each with the place where it continues.
+    recount: returns `states` for other numbers than those of `take`.
+    """
+
+    take: Mapping[HeldGroup, int]
+    states: States
+    wait: float
+    soonest: float = math.inf
+    probes: Collection[HeldGroup] = ()
+    stops: Mapping[str, str] = {}
+    recount: Callable[[Mapping[HeldGroup, int]], States] | None = None
+
+    def states_after(self, started: Iterable[str]) -> States:
+        """The new states if only runs with these gates have started. The others use up no start of a rate, and no probe."""
+        numbers = Counter(started)
+        taken = {group: numbers[group.limits] for group in self.take}
+        return self.states if self.recount is None or taken == dict(self.take) else self.recount(taken)
+
+
+class _Line:
+    """Keys in the order of their turns, each with its groups. A key with weight 3 starts three runs in each of its turns.
+
+    left: the starts that are left of the first turn, if it has begun.
+    once: each key gets only one turn.
+    """
+
+    def __init__(self, turns: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
+        self._turns = deque(sorted(groups, key=lambda group: group.since) for groups in turns)
+        self.left, self._once = left, once
+        self.last: HeldGroup | None = None
+        """The group of the latest start. `self.left` starts are left of its turn."""
+        self._rest, self.starts = left, 0
+
+    def next(self, held: Mapping[HeldGroup, int], gauges: Mapping[str, Gauge]) -> HeldGroup | None:
+        """The group whose run starts next. None if no group has room."""
+        while self._turns:
+            groups = self._turns[0]
+            first = _opened(gauges, groups[0]) % len(groups)  # after each pause, a breaker probes with another group
+            for group in groups[first:] + groups[:first]:
+                if held[group] and not wait_of(gauges, group):
+                    name, key = turn_in(group.limits)
+                    self.left = self._rest = (self._rest or gauges[name].limit.rule(key).get("weight", 1)) - 1
+                    if not self._rest:
+                        self._turns.rotate(-1)
+                        if self._once:
+                            self._turns.pop()
+                    self.last, self.starts = group, self.starts + 1
+                    return group
+            self._turns.popleft()  # no slot becomes free during a plan
+            self._rest = 0
+        return None
+
+
+def _opened(gauges: Mapping[str, Gauge], group: HeldGroup) -> int:
+    return sum(gauges[name].opened(key) for name, key in gates_in(group.limits))
+
+
+def _by(groups: Iterable[HeldGroup], part: Callable[[str], str]) -> dict[str, list[HeldGroup]]:
+    found: defaultdict[str, list[HeldGroup]] = defaultdict(list)
+    for group in groups:
+        found[part(group.limits)].append(group)
+    return found
+
+
+def _whole_line(gauge: Gauge, groups: Sequence[HeldGroup]) -> _Line:
+    """The line of a limit whose groups are all known."""
+    by_key = _by(groups, lambda limits: turn_in(limits)[1])
+    last, left = gauge.state.get("turn", ["", 0])
+    keys = sorted(by_key)
+    first = next((n for n, key in enumerate(keys) if key > last or (key == last and left)), 0)
+    return _Line((by_key[key] for key in keys[first:] + keys[:first]), left if keys[first] == last else 0)
+
+
+def _window_line(gauge: Gauge | None, window: Window) -> _Line:
+    turns = _by(window.groups, turn_place)
+    place, left = gauge.state.get(PLACE, ["", 0]) if gauge else ("", 0)
+    return _Line(turns.values(), left if next(iter(turns), None) == place else 0, once=True)
+
+
+class _Plan:
+    """Hands out the room of limits."""
+
+    def __init__(self, gauges: Mapping[str, Gauge], groups: Iterable[HeldGroup]) -> None:
+        self.gauges = gauges
+        self.held, self.take = Counter({group: group.held for group in groups}), Counter[HeldGroup]()
+
+    def start(self, group: HeldGroup) -> None:
+        self.held[group] -= 1
+        self.take[group] += 1
+        for name, key in gates_in(group.limits):
+            self.gauges[name].take(group.queue, key)
+
+    def serve(self, lines: Sequence[_Line], most: int) -> None:
+        """Starts runs until there are `most`, or no line has room."""
+        waiting = deque(random.sample(lines, len(lines)))  # limits that share a queue or tenant have no order
+        room = most - self.take.total()
+        while waiting and room > 0:
+            line = waiting.popleft()
+            if (chosen := line.next(self.held, self.gauges)) is not None:
+                waiting.append(line)
+                self.start(chosen)
+                room -= 1
+
+    def full(self, group: HeldGroup) -> bool:
+        """Whether the limit of a group's handler or queue has no room for any key."""
+        return any(self.gauges[name].wait(group.queue, None) for name in shared_in(group.limits))
+
+    def states(self, limits: Mapping[str, StoredLimit], turns: States) -> States:
+        """Ends the plan, and returns the states that have changed. `turns` has the entries that say whose turn is next."""
+        keys: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)
+        for group in +self.held:
+            for name, key in gates_in(group.limits):
+                keys[name].add((group.queue, key))
+        states: dict[str, dict[str, Any]] = {}
+        for name, gauge in self.gauges.items():
+            gauge.state.update(turns.get(name, {}))
+            gauge.settle(keys[name])
+            states |= gauge.states()
+        return {name: state for name, state in states.items() if name in limits and state != limits[name].state}
+
+
+def plan(  # noqa: PLR0913 - all that a look has read
+    limits: Mapping[str, StoredLimit],
+    slots: Iterable[Slot],
+    groups: Sequence[HeldGroup],
+    now: datetime,
+    most: int,
+    *,
+    windows: Sequence[Window] = (),
+) -> Turns:
+    """Decides which held runs may start now, at most `most`. No group may belong to a job that has a published run."""
+    slots, every = list(slots), [*groups, *(group for each in windows for group in (*each.groups, *each.spare))]
+    made = _Plan(measure(limits, slots, every, now), every)
+    gauges = made.gauges
+    whole = {name: _whole_line(gauges[name], each) for name, each in _by(groups, lambda it: turn_in(it)[0]).items()}
+    parts = {each.name: _window_line(gauges.get(each.name), each) for each in windows}
+    made.serve([*whole.values(), *parts.values()], most)
+    poor = [each for each in windows if parts[each.name].starts < each.enough]
+    made.serve([_Line(_by(each.spare, turn_place).values()) for each in poor], most)
+
+    turns: defaultdict[str, dict[str, Any]] = defaultdict(dict)
+    for name, line in (*parts.items(), *whole.items()):
+        if line.last and (turn := turn_in(line.last.limits))[0] == name:
+            turns[name]["turn"] = [turn[1], line.left]
+    stops = {}
+    for window in windows:
+        line = parts[window.name]
+        if line.last:
+            place = turn_place(line.last.limits) + ("" if line.left else "~")  # "~" sorts after all groups of the turn
+            turns[window.name][PLACE] = [place, line.left]
+            if made.take.total() >= most or any(made.full(group) for group in window.groups):
+                stops[window.name] = place
+
+    def recount(started: Mapping[HeldGroup, int]) -> States:
+        again = _Plan(measure(limits, slots, every, now), every)
+        for group in Counter(started).elements():
+            again.start(group)
+        return again.states(limits, turns)
+
+    soonest = min((wait_of(gauges, group) for group in +made.held), default=math.inf)
+    probes = {group for group in made.take if _opened(gauges, group)}
+    wait = max(PACE, min(AGAIN, soonest))
+    return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount)
+
+
+# For people.
+
+_OVERLAP = {"limit": "overlap", "why": "another run of this job is alive"}
+
+
+def held_by(
+    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], group: HeldGroup, now: datetime
+) -> dict[str, Any]:
+    """The limit that keeps the runs of a group from starting, and the reason.
+
+    `all` has every limit that holds them, pauses first, and then by the length of the wait. Each has `limit`, `why`, the run's `key`,
+    and `paused`: "limit", "key" or None.
+    """
+    gauges = measure(limits, slots, [group], now)
+    gates = gates_in(group.limits)
+    waits = {(name, key): wait for name, key in gates if (wait := gauges[name].wait(group.queue, key))}
+    found: list[dict[str, Any]] = []
+    for name, key in sorted(waits, key=lambda gate: (not gauges[gate[0]].paused(gate[1]), -waits[gate])):
+        cause = _OVERLAP if name.startswith(JOB) else {"limit": name, "why": gauges[name].why(group.queue, key)}
+        found.append({**cause, "key": key, "paused": gauges[name].paused(key)})
+    first = found[0] if found else _OVERLAP if group.jobs else {"limit": gates[0][0], "why": "its turn comes next"}
+    return {"limit": first["limit"], "why": first["why"], "all": found}
+
+
+def overview(
+    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Sequence[HeldGroup], now: datetime
+) -> list[dict[str, Any]]:
+    """All limits with their rules and what waits for them, ready for JSON."""
+    gauges = measure(limits, slots, groups, now)
+    held: Counter[tuple[str, str | None]] = Counter()
+    since: dict[str, str] = {}
+    for group in groups:
+        # A paused run has no queue. Like a run that waits for its job, it counts only for limits that would hold it anyway.
+        other = not group.queue or any(gauges[JOB + job].used[None] for job in group.jobs)
+        for name, key in gates_in(group.limits):
+            if other and not gauges[name].wait(group.queue, key):
+                continue
+            held[name, None] += group.held
+            held[name, key] += group.held
+            since[name] = min(group.since, since.get(name, group.since))
+    rows = []
+    for name in sorted(name for name in limits if not name.startswith(KEY_ROW)):
+        gauge = gauges[name]
+        keys = sorted(key for key, each in gauge.circuits.items() if key is not None and (each.paused or each.trying))
+        rows.append(
+            {
+                "name": name,
+                "handlers": list(gauge.limit.handlers),
+                "rules": rules_text(gauge.limit),
+                "active": gauge.used[None],
+                "held": held[name, None],
+                "since": since.get(name),
+                **_pause(gauge.circuits[None]),
+                "paused_keys": [{"key": key, "held": held[name, key], **_pause(gauge.circuits[key])} for key in keys],
+            }
+        )
+    return rows
+
+
+def _pause(circuit: Circuit) -> dict[str, Any]:
+    pause = circuit.state if circuit.paused else {}
+    return {
+        "paused_until": pause.get("until"),
+        "paused_by": pause.get("by"),
+        "paused_reason": pause.get("why"),
+        "trying": circuit.trying,
+    }

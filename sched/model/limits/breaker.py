@@ -1,0 +1,129 @@
+"""Breakers, and the changes that pause a limit. `circuit.py` has their rules. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import check_count, check_flags, check_text, quoted
+from rota.sched.base.durations import seconds
+from rota.sched.base.errors import UsageError
+from rota.sched.model.limits.circuit import NEVER, circuit_of
+from rota.sched.model.limits.gates import SWEPT, given_key
+from rota.sched.model.policy import classes, positive
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from rota.sched.model.limits.circuit import Circuit
+    from rota.sched.model.limits.gates import StoredLimit
+    from rota.sched.model.policy import Duration, Errors
+
+__all__ = ["NEVER", "Breaker", "PauseLimit", "ReportOutcomes"]
+
+
+@dataclass(frozen=True, slots=True)
+class Breaker:
+    """Pauses a `Limit` while the service behind its handlers is away.
+
+        Limit("stripe", running=20, breaker=Breaker(on=(ConnectionError,), pause="30s"))
+
+    The breaker opens when enough of the last attempts of all workers have failed with one of these errors. Then no run starts, and
+    runs that wait for a worker go back to the store. After the pause, one run tries the service, then two, four and eight. If one of
+    them fails, the next pause is twice as long.
+
+    An error in `on` is the fault of the service, so it does not count as an attempt, up to 20 times for each run.
+
+    Args:
+        on: the exceptions that show that the service is away.
+        failures: the part of the last attempts that must have failed, from 0 to 1.
+        of: the number of attempts to look at.
+        within: ignores attempts from before a gap of this length. After its pause, such a gap also closes the breaker.
+        pause: the length of the first pause.
+        cap: the length of the longest pause.
+        per_key: each key of the limit has a breaker of its own, which pauses only that key.
+    """
+
+    on: Errors
+    failures: float = 0.5
+    of: int = 20
+    within: Duration = 60.0
+    pause: Duration = 30.0
+    cap: Duration = 600.0
+    per_key: bool = False
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "on", classes(self.on, "Breaker on"))
+        check_count(self.of, "Breaker of")
+        check_flags(per_key=self.per_key)
+        if isinstance(self.failures, bool) or not isinstance(self.failures, int | float) or not 0 < self.failures <= 1:
+            raise UsageError(f"Breaker failures is {quoted(self.failures)}: give a part such as 0.5")
+        for name in ("within", "pause", "cap"):
+            what = f"Breaker {name}"
+            object.__setattr__(self, name, positive(seconds(getattr(self, name), what), what))
+
+    def rules(self) -> dict[str, Any]:
+        """Returns the numbers for the store."""
+        numbers = {name: getattr(self, name) for name in ("failures", "of", "within", "pause", "cap")}
+        return {**numbers, "per_key": True} if self.per_key else numbers
+
+
+@dataclass(frozen=True, slots=True)
+class PauseLimit:
+    """Pauses a limit for some seconds, or until it is resumed. 0 resumes it."""
+
+    name: str
+    seconds: float | None
+    by: str
+    reason: str | None = None
+    extend: bool = False
+    """Keep an earlier pause that ends later."""
+    key: str | None = None
+    """Pause or resume only this key."""
+
+    def __post_init__(self) -> None:
+        if self.key is not None:
+            check_text(self.key, "key", 1_000_000)
+            object.__setattr__(self, "key", given_key(self.key))
+
+    def carry_out(self, circuit: Circuit, active: int | None = None) -> None:  # noqa: ARG002 - as a report
+        if self.seconds == 0:
+            circuit.close()
+        else:
+            circuit.pause(self.seconds, self.by, self.reason, extend=self.extend)
+
+    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
+        """Pauses or resumes the whole limit. A resume also ends the pauses of its keys."""
+        new = _applied(self, old, now)
+        if self.seconds == 0:
+            return replace(new, state={name: value for name, value in new.state.items() if name != SWEPT})
+        return new
+
+
+@dataclass(frozen=True, slots=True)
+class ReportOutcomes:
+    """A worker reports how its latest attempts ended: 1 for an error that the breaker counts, 0 for anything else."""
+
+    name: str
+    outcomes: str
+    by: str
+    error: str
+    key: str | None = None
+    """The attempts belong to this key, which has a breaker of its own."""
+    again: bool = False
+    """The run of the latest error has failed several times before."""
+
+    def carry_out(self, circuit: Circuit, active: int | None = None) -> None:
+        circuit.report(self.outcomes, self.by, self.error, active=active, again=self.again)
+
+    def apply(self, old: StoredLimit, now: datetime) -> StoredLimit:
+        """Judges these outcomes alone, for a store that does not say how many runs are active."""
+        return _applied(self, old, now)
+
+
+def _applied(change: PauseLimit | ReportOutcomes, old: StoredLimit, now: datetime) -> StoredLimit:
+    if change.key is not None:
+        raise UsageError(f"limit {old.name}: this store cannot pause one key: let it inherit `limits` from BaseStore")
+    circuit = circuit_of(old, None, dict(old.state), now)
+    change.carry_out(circuit)
+    return replace(old, state=circuit.state)

@@ -1,0 +1,209 @@
+"""The pause and the breaker of a limit, or of one of its keys. Pure.
+
+A breaker is closed, open or half open. While it is open, it is a pause. While it is half open, it lets probes through, level by level.
+
+Workers report only faults. The store knows how many runs have started and how many are still active, so every other run has ended
+without a fault, on any worker. A success therefore costs no report.
+
+A key that has failed or is paused has a row of its own among the limits (`key_row`). A report writes only that row, and a look at
+held runs reads only the rows of the keys at hand, however many keys fail.
+
+The entries of the state:
+
+    until, since, by, why   the pause
+    last, heard             the latest outcomes (1 for a fault), and the time of the latest start or end
+    out                     the runs that have started, and whose outcomes are not yet in `last`
+    opened                  how often the breaker has opened since it was closed
+    level, left, tried      the number of probes in this level, those that have not started, and when the level began
+    excused                 a run of this level has failed, probably by its own fault
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import math
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.durations import rfc3339
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.model.limits.gates import StoredLimit
+
+NEVER = "9999-12-31T00:00:00.000000Z"
+"""The end of a pause without an end."""
+LEVELS = 8
+"""After its pause, a breaker lets one run through, then two, four, and this many. Then it is closed."""
+KEY_ROW = "key:"
+"""The prefix of the rows of keys. Their `own` has the `limit` and the `key`."""
+
+_ENTRIES = ("until", "since", "by", "why", "last", "heard", "out", "opened", "level", "left", "tried", "excused")
+
+
+def key_row(limit: str, key: str) -> str:
+    """The name of the row of a key."""
+    return KEY_ROW + hashlib.sha256(json.dumps([limit, key]).encode()).hexdigest()[:32]
+
+
+class Circuit:
+    """Reads and changes `state`, and keeps the entries of others in it. `breaker` has the numbers of a `Breaker`."""
+
+    def __init__(self, state: dict[str, Any], breaker: Mapping[str, Any] | None, now: datetime) -> None:
+        self.state, self._breaker = state, breaker or {}
+        self._now, self._time = now, rfc3339(now)
+
+    @property
+    def paused(self) -> bool:
+        return bool(self.state.get("until", "") > self._time)
+
+    @property
+    def trying(self) -> bool:
+        """Whether the breaker is half open."""
+        return "opened" in self.state and not self.paused
+
+    @property
+    def idle(self) -> bool:
+        """Whether the state says nothing any more."""
+        return self._latest <= self._ago(self._within + self._breaker.get("cap", 0) * ("opened" in self.state))
+
+    @property
+    def _within(self) -> float:
+        return float(self._breaker.get("within", 0))
+
+    @property
+    def _latest(self) -> str:
+        return str(max(self.state.get(name, "") for name in ("until", "heard")))
+
+    def _ago(self, seconds: float) -> str:
+        return rfc3339(self._now - timedelta(seconds=min(seconds, 1e9)))
+
+    # Pauses.
+
+    def pause(self, seconds: float | None, by: str, why: str | None, *, extend: bool = False) -> None:
+        """Pauses for some seconds, or without an end. With `extend`, keeps a pause that ends later."""
+        until = NEVER if seconds is None else rfc3339(self._now + timedelta(seconds=seconds))
+        if not (extend and self.state.get("until", "") >= until):
+            self.state.update(until=until, by=by, why=why, since=self._time)
+            self.state.pop("out", None)  # the runs that the pause takes back have not succeeded
+
+    def close(self) -> None:
+        """Ends the pause, and closes the breaker."""
+        for name in _ENTRIES:
+            self.state.pop(name, None)
+
+    # Admission.
+
+    def recover(self, active: int, newest: str, since: str) -> None:
+        """Counts the runs that have ended, and moves the breaker on after its pause.
+
+        The next level begins when the probes of this one have ended without an error. The breaker also closes after a quiet time, in
+        which no run has waited, started or failed.
+
+        active: the runs that have slots.
+        newest: when the latest of them started.
+        since: when the first held run was due.
+        """
+        state = self.state
+        if self.paused:
+            return
+        if ended := self._ended(active):
+            self._note("0" * ended)
+        if "opened" not in state or newest >= state.get("tried", NEVER):
+            return
+        level = state.get("level", 0) if state.get("left") else 2 * state.get("level", 0) or 1
+        if level > LEVELS or self._quiet_until(min(since, self._time)):
+            self.close()
+        elif not state.get("left"):
+            state.update(level=level, left=level, tried=self._time)
+            state.pop("excused", None)
+
+    def _quiet_until(self, time: str) -> bool:
+        latest = datetime.fromisoformat(self._latest)
+        return time > self._latest and (datetime.fromisoformat(time) - latest).total_seconds() > self._within
+
+    def wait(self) -> float:
+        """The time in seconds until a run may start. Infinite if a probe has to end first."""
+        if self.paused:
+            return (datetime.fromisoformat(self.state["until"]) - self._now).total_seconds()
+        return math.inf if self.state.get("left") == 0 else 0.0
+
+    def take(self) -> None:
+        """Counts the start of a run."""
+        if "left" in self.state:
+            self.state["left"] -= 1
+        if self._breaker:
+            self._note("")
+            self.state["out"] = self.state.get("out", 0) + 1
+
+    def why(self) -> str:
+        """Says why `wait` holds runs."""
+        if not self.paused:
+            return "its breaker tries whether the service is back"
+        until = "it is resumed" if self.state["until"] == NEVER else self.state["until"]
+        who = f" by {self.state['by']}" if self.state.get("by") else ""
+        return f"paused until {until}{who}" + (f": {why}" if (why := self.state.get("why")) else "")
+
+    # Reports.
+
+    def report(self, outcomes: str, by: str, error: str, *, active: int | None, again: bool) -> None:
+        """Opens the breaker if enough attempts have failed, or if a probe fails.
+
+        outcomes: those of one worker, whose failed runs still have their slots.
+        active: the runs that have slots, if that is known.
+        again: the failed run has failed several times before.
+        """
+        state, breaker = self.state, self._breaker
+        if not breaker or self.paused:
+            return  # these attempts began before the pause
+        faults = outcomes.count("1")
+        if active is not None:
+            self._note("")
+            counted, ended = "out" in state, self._ended(active)
+            state["out"] = max(-breaker["of"], min(state.get("out", active), active) - faults)
+            # The worker's own successes are among the counted ones. They only help to fill the first window.
+            if counted and (ended > outcomes.count("0") or len(state["last"]) + ended >= breaker["of"]):
+                outcomes = _mixed(faults, ended, breaker["of"])
+        self._note(outcomes)
+        last = state["last"]
+        enough = len(last) == breaker["of"] and last.count("1") >= breaker["failures"] * breaker["of"]
+        if faults and (enough or ("opened" in state and not self._excuse(faults, again=again))):
+            opened = state.get("opened", 0) + 1
+            self.close()
+            state["opened"] = opened
+            seconds = min(breaker["cap"], breaker["pause"] * 2 ** min(opened - 1, 30))
+            self.pause(seconds, by, f"its breaker is open: {error}")
+
+    def _excuse(self, faults: int, *, again: bool) -> bool:
+        """Excuses one run in each level that keeps failing after other probes have succeeded."""
+        if faults > 1 or not again or self.state.get("level", 0) < 2 or "excused" in self.state:
+            return False
+        self.state["excused"] = True
+        return True
+
+    def _ended(self, active: int) -> int:
+        """Returns the number of runs that have ended without a report since the last call."""
+        ended = max(0, self.state.get("out", 0) - active) if self._breaker else 0
+        if ended:
+            self.state["out"] = active
+        return ended if self.state.get("heard", "") > self._ago(self._within) else 0
+
+    def _note(self, outcomes: str) -> None:
+        fresh = self.state.get("heard", "") > self._ago(self._within)
+        last = f"{self.state.get('last', '') if fresh else ''}{outcomes}"
+        self.state.update(last=last[-self._breaker["of"] :], heard=self._time)
+
+
+def circuit_of(limit: StoredLimit, key: str | None, state: dict[str, Any], now: datetime) -> Circuit:
+    """The circuit of a limit, or of one of its keys. A breaker belongs either to the limit or to each key."""
+    breaker = limit.rule().get("breaker")
+    return Circuit(state, breaker if breaker and bool(breaker.get("per_key")) == (key is not None) else None, now)
+
+
+def _mixed(faults: int, successes: int, most: int) -> str:
+    """The last `most` of these outcomes, evenly mixed, because the store does not know their order."""
+    total = faults + successes
+    places = range(max(0, total - most), total)
+    return "".join("01"[(n + 1) * faults // total - n * faults // total] for n in places)

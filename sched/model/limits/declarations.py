@@ -1,0 +1,205 @@
+"""Decides which limits are in force, from what the workers of each app declare. Pure.
+
+The row of a handler in the store has the declarations of its app. A declaration counts while one of
+its workers is live. If no worker of the handler is live, the last declarations stay.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.model.limits.gates import StoredLimit
+from rota.sched.model.names import LATELY
+from rota.sched.model.policy import given
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+    from datetime import datetime
+
+    from rota.sched.model.names import Announced, HandlerRow
+
+JOINING = timedelta(seconds=10)
+"""The time that a worker may need from its first announcement until it is a member."""
+
+Rules = dict[str, Any]
+
+_STRICTER: dict[str, Callable[[list[float]], float]] = {
+    **dict.fromkeys(("running", "rate", "failures", "of"), min),
+    **dict.fromkeys(("within", "pause", "cap"), max),
+}
+
+
+class Declaration(NamedTuple):
+    """The limit and the `on_dead` of a handler in one version of its app.
+
+    limit: its name and rules, or None if the handler has no limit.
+    since: when it was first declared.
+    members: the workers that declare it. None if it was announced without a member.
+    """
+
+    limit: Rules | None
+    since: str
+    members: list[int] | None
+    on_dead: Rules | None = None
+
+
+def declarations(row: Announced) -> list[Declaration]:
+    """The declarations in the row of a handler. A row from before they were stored has only its options."""
+    if row.declarations is not None:
+        return [
+            Declaration(each["limit"], each["since"], each["members"], each.get("on_dead")) for each in row.declarations
+        ]
+    return [Declaration(row.options.get("limit"), rfc3339(row.seen_at), None, row.options.get("on_dead"))]
+
+
+def with_declarations(options: Mapping[str, Any], found: Sequence[Declaration]) -> dict[str, Any]:
+    """The `options` and `declarations` for the row of a handler. An `on_dead` counts while any version declares it, and the newest one wins."""
+    on_dead = {whose: to for each in sorted(found, key=_age) for whose, to in (each.on_dead or {}).items()}
+    others = {name: value for name, value in options.items() if name != "on_dead"}
+    return {"options": others | given({"on_dead": on_dead or None}), "declarations": [each._asdict() for each in found]}
+
+
+@dataclass(frozen=True, slots=True)
+class Fleet:
+    """The live workers at one moment.
+
+    silent: whether one of them has declared nothing. It may then have made any recent announcement without a member.
+    joining: an announcement without a member counts for this time, even if no such worker is live yet.
+    """
+
+    now: datetime
+    workers: Collection[int]
+    silent: bool
+    joining: timedelta = JOINING
+
+    @classmethod
+    def of(cls, rows: Iterable[Announced], workers: Collection[int], now: datetime) -> Fleet:
+        known = {member for row in rows for each in declarations(row) for member in each.members or ()}
+        return cls(now, set(workers), not known.issuperset(workers))
+
+    def live(self, found: Iterable[Declaration]) -> list[Declaration]:
+        """The declarations that a live worker makes."""
+        since = rfc3339(self.now - (LATELY if self.silent else self.joining))
+        return [
+            each
+            for each in found
+            if (each.since > since if each.members is None else any(one in self.workers for one in each.members))
+        ]
+
+    def in_force(self, row: Announced) -> list[Declaration]:
+        """The declarations of a handler that count."""
+        found = declarations(row)
+        return self.live(found) or found
+
+
+def declare(handler: HandlerRow, row: Announced | None, members: list[int] | None, fleet: Fleet) -> HandlerRow:
+    """Returns a handler with the declarations that its row has after an announcement by `members`.
+
+    Announcements without a member replace each other. With an empty list, the worker has not joined yet.
+    """
+    new = Declaration(handler.options.get("limit"), rfc3339(fleet.now), members, handler.options.get("on_dead"))
+    others = []
+    for each in fleet.live(declarations(row) if row else ()):
+        if each.members is None:
+            others += [] if members is None else [each]
+            continue
+        rest = [one for one in each.members if one in fleet.workers and one not in (members or ())]
+        if members is not None and (each.limit, each.on_dead) == (new.limit, new.on_dead):
+            new = each._replace(members=sorted([*rest, *members]))
+        elif rest:
+            others.append(each._replace(members=rest))
+    return replace(handler, **with_declarations(handler.options, [*others, new]))
+
+
+def declared_limits(
+    rows: Sequence[Announced], fleet: Fleet, known: Mapping[str, StoredLimit]
+) -> dict[str, StoredLimit]:
+    """Returns the limits that have to change. `known` has those that the handlers have or had."""
+    namesakes: defaultdict[str, list[Announced]] = defaultdict(list)
+    by_limit: defaultdict[str, list[tuple[Announced, Declaration]]] = defaultdict(list)
+    for row in rows:
+        namesakes[row.name].append(row)
+        for each in fleet.in_force(row):
+            if each.limit:
+                by_limit[each.limit["name"]].append((row, each))
+    found = {name: replace(old, handlers=[], code={"except": {}}) for name, old in known.items()}
+    for name, made in by_limit.items():
+        apps: defaultdict[str, set[str]] = defaultdict(set)
+        for row, _ in made:
+            apps[row.name].add(row.app)
+        foreign = {handler: _foreign_queues(namesakes[handler], mine, fleet) for handler, mine in apps.items()}
+        code = {**_rules(made, fleet), "except": {each: some for each, some in foreign.items() if some}}
+        found[name] = replace(known.get(name, StoredLimit(name)), handlers=sorted(apps), code=code)
+    return {name: limit for name, limit in found.items() if limit != known.get(name)}
+
+
+def _rules(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> Rules:
+    """The rules of a limit. Its handlers may have different names for the key, and different defaults. The newest of each counts."""
+    keyed = {
+        row.name: given({"key": each.limit["key"], "default": each.limit.get("default")})
+        for row, each in sorted(made, key=lambda pair: _age(pair[1]))
+        if each.limit and each.limit.get("key")
+    }
+    versions, names = _deciding(made, fleet), {each["key"] for each in keyed.values()}
+    key = next((rules["key"] for rules in reversed(versions) if rules.get("key") in names), None)
+    found = strictest(
+        [{**rules, "default": None, **({"key": key} if rules.get("key") in names else {})} for rules in versions]
+    )
+    own = {handler: each for handler, each in keyed.items() if each != {"key": found.get("key")}}
+    return {**found, "keyed": own} if own and "key" in found else found
+
+
+def _age(each: Declaration) -> tuple[bool, str, str]:
+    return each.members is not None, each.since, str(each.limit)
+
+
+def _deciding(made: Sequence[tuple[Announced, Declaration]], fleet: Fleet) -> list[Rules]:
+    """The rules that decide the numbers of a limit, the newest last: those of live workers, or else those of the last announcement."""
+    live = [(row.app, each) for row, each in made if fleet.live([each])]
+    # Without members, only the time shows that an app has dropped a handler, so its last announcement speaks for it.
+    last = {app: each for app, each in sorted(live, key=lambda pair: pair[1].since) if each.members is None}
+    found = [*last.values(), *(each for _, each in live if each.members is not None)]
+    if not found:
+        latest = max(row.seen_at for row, _ in made)
+        found = [each for row, each in made if row.seen_at == latest]
+    found.sort(key=_age)
+    return [each.limit for each in found if each.limit]
+
+
+def _foreign_queues(namesakes: Sequence[Announced], apps: Collection[str], fleet: Fleet) -> list[str]:
+    """The queues in which the name of a handler means that of another app than these.
+
+    A queue that both sides use has the limit, unless only the other side has workers. That is the case after an app was renamed.
+    """
+    queues: defaultdict[tuple[bool, bool], set[str]] = defaultdict(set)
+    for row in namesakes:
+        queues[row.app in apps, bool(fleet.live(declarations(row)))] |= {row.queue, *row.queues}
+    return sorted((queues[False, True] | (queues[False, False] - queues[True, False])) - queues[True, True])
+
+
+def strictest(versions: Sequence[Rules]) -> Rules:
+    """Rules that keep the promises of all versions of a limit. The newest version comes last.
+
+    A limit has one key. If a version counts by another key, its numbers for each key apply to the whole limit.
+
+    >>> strictest([{"running": 9, "key": "a", "each": {"running": 2}}, {"running": 5, "rate": 1.0, "key": "b"}])
+    {'running': 2, 'key': 'b', 'rate': 1.0}
+    """
+    key = next((rules["key"] for rules in reversed(versions) if rules.get("key")), None)
+    each = [rules.get("each") or {} for rules in versions if rules.get("key") == key]
+    by_other_key = [rules.get("each") or {} for rules in versions if rules.get("key") != key]
+    whole = _merged([*by_other_key, *versions])
+    breaker = _merged([rules.get("breaker") or {} for rules in versions])
+    return given({**whole, "name": None, "key": key, "each": _merged(each) or None, "breaker": breaker or None})
+
+
+def _merged(versions: Sequence[Rules]) -> Rules:
+    """The stricter value of each number, and the newest of anything else."""
+    found = {name: value for rules in versions for name, value in rules.items()}
+    for name in found.keys() & _STRICTER:
+        found[name] = _STRICTER[name]([rules[name] for rules in versions if name in rules])
+    return found

@@ -1,0 +1,187 @@
+"""Measures the room that limits have: their slots, their rates and their pauses. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.model.limits import JOB, StoredLimit, rate_text
+from rota.sched.model.limits.circuit import KEY_ROW, NEVER, Circuit, circuit_of, key_row
+from rota.sched.model.limits.gates import SWEPT
+from rota.sched.model.limits.groups import gates_in, queue_in
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+    from datetime import datetime
+
+    from rota.sched.model.limits.groups import HeldGroup, Slot
+
+SLACK = 0.1
+"""Under a rate, only the starts of this many seconds may wait for a worker, so that they never pile up."""
+EARLY = 0.005
+"""Under a high rate, the starts of this many seconds go out together, so that a few runs do not wait for each other."""
+
+
+class Gauge:
+    """The room that one limit has. A scope is a key, or None for all runs."""
+
+    def __init__(self, limit: StoredLimit, now: datetime) -> None:
+        self.limit, self.state = limit, dict(limit.state)
+        self._now, self._time, self._rule = now, now.timestamp(), limit.rule()
+        self._next: dict[str, float] = dict(self.state.get("next", {}))
+        """The time of the next start under each rate."""
+        self.circuits: dict[str | None, Circuit] = {None: circuit_of(limit, None, self.state, now)}
+        self.used: Counter[str | None] = Counter()
+        self._waiting: Counter[tuple[str, str | None]] = Counter()
+        """The runs of each queue that no worker has begun. A queue without workers does not stop the others."""
+        self._newest: dict[str | None, str] = {}
+        self._since: dict[str | None, str] = {}
+
+    def count(self, queue: str, key: str, slot: Slot) -> None:
+        """Counts slots."""
+        for scope in (None, key):
+            self._newest[scope] = max(self._newest.get(scope, ""), slot.newest)
+            self.used[scope] += slot.number
+            self._waiting[queue, scope] += 0 if slot.running else slot.number
+
+    def holds(self, key: str, since: str) -> None:
+        """Notes held runs."""
+        for scope in (None, key):
+            self._since[scope] = min(self._since.get(scope, NEVER), since)
+
+    def recover(self) -> None:
+        """Moves the breakers on, once all slots and held runs are known."""
+        for scope, circuit in self.circuits.items():
+            circuit.recover(self.used[scope], self._newest.get(scope, ""), self._since.get(scope, NEVER))
+
+    def _circuits(self, key: str) -> list[Circuit]:
+        return [self.circuits[scope] for scope in (None, key) if scope in self.circuits]
+
+    def opened(self, key: str) -> int:
+        """How often the breakers of a key have opened. Unless this is 0, a run that starts is a probe."""
+        return sum(circuit.state.get("opened", 0) for circuit in self._circuits(key))
+
+    def wait(self, queue: str, key: str | None) -> float:
+        """The time in seconds until another run of a key may start, or of any key. Infinite if a run has to end first."""
+        scopes = (None,) if key is None else (None, key)
+        pause = max(self.circuits[scope].wait() for scope in scopes if scope in self.circuits)
+        return pause or max(self._wait(queue, scope) for scope in scopes)
+
+    def _rules(self, scope: str | None) -> Mapping[str, Any]:
+        return self._rule if scope is None else self.limit.rule(scope)
+
+    def _wait(self, queue: str, scope: str | None) -> float:
+        rule = self._rules(scope)
+        most, rate = rule.get("running"), rule.get("rate")
+        if most is not None and self.used[scope] >= most:
+            return math.inf
+        if rate is None:
+            return 0.0
+        if self._ahead(queue, scope, rate):
+            return SLACK
+        return max(0.0, self._next.get(_name(scope), self._time) - int(rate * EARLY) / float(rate) - self._time)
+
+    def _ahead(self, queue: str, scope: str | None, rate: float) -> bool:
+        """Whether enough runs wait for a worker."""
+        return self._waiting[queue, scope] >= max(1.0, rate * SLACK)
+
+    def take(self, queue: str, key: str) -> None:
+        """Uses a slot."""
+        for scope in (None, key):
+            self.used[scope] += 1
+            self._waiting[queue, scope] += 1
+            if rate := self._rules(scope).get("rate"):
+                after = max(self._next.get(_name(scope), self._time), self._time - SLACK) + 1 / rate
+                self._next[_name(scope)] = round(after, 6)
+        for circuit in self._circuits(key):
+            circuit.take()
+
+    def settle(self, held: Iterable[tuple[str, str]]) -> None:
+        """Drops the rates of idle keys. If something else delays a start, its time is not saved up for later.
+
+        Runs that wait for a worker may all start at once, so they have used up the starts of the next moment. `held` has the queues
+        and keys of the runs that still wait.
+        """
+        later: dict[str, float] = {}
+        for queue, scope in {(queue, scope) for queue, key in held for scope in (None, key)}:
+            if rate := self._rules(scope).get("rate"):
+                at = round(self._time + SLACK * self._ahead(queue, scope, rate), 6)
+                later[_name(scope)] = min(at, later.get(_name(scope), at))
+        known = {scope: at for scope, at in self._next.items() if at > max(self._time, later.get(scope, 0.0))}
+        self.state.pop("next", None)
+        if known or later:
+            self.state["next"] = later | known
+
+    def states(self) -> dict[str, dict[str, Any]]:
+        """The states of the limit and of its keys, by the names of their rows."""
+        name = self.limit.name
+        return {name if key is None else key_row(name, key): each.state for key, each in self.circuits.items()}
+
+    def paused(self, key: str) -> str | None:
+        """What a pause or a breaker stops: "limit", "key" or nothing."""
+        stopped = (scope for scope in (None, key) if scope in self.circuits and self.circuits[scope].wait())
+        return next(("limit" if scope is None else "key" for scope in stopped), None)
+
+    def why(self, queue: str, key: str) -> str:
+        """Says why no other run of this key can start."""
+        if what := self.paused(key):
+            return (
+                self.circuits[None].why() if what == "limit" else f"{self.limit.key} {key}: {self.circuits[key].why()}"
+            )
+        for scope in (None, key):
+            rule, whose = self._rules(scope), "" if scope is None else f" of {self.limit.key} {scope}"
+            if rule.get("running") is not None and self.used[scope] >= rule["running"]:
+                return f"{self.used[scope]} of {rule['running']} runs{whose} are active"
+            if rule.get("rate") and self._ahead(queue, scope, rule["rate"]):
+                return f"the runs before it{whose} wait for a worker of queue {queue}"
+            if self._wait(queue, scope):
+                return f"its rate{whose} is {rate_text(rule['rate'])}"
+        return "its turn comes next"
+
+
+def with_new_rates(old: StoredLimit | None, new: StoredLimit, now: datetime) -> StoredLimit:
+    """A changed limit whose next starts follow the latest ones at its new rates."""
+    if old is None or "next" not in new.state:
+        return new
+    starts = {}
+    for name, at in new.state["next"].items():
+        before, rate = (each.rule(name[1:] if name else None).get("rate") for each in (old, new))
+        if before and rate and at <= now.timestamp() + SLACK:  # it may come from `settle`, and not from a start
+            starts[name] = at
+        elif before and rate:
+            starts[name] = round(at - 1 / before + 1 / rate, 6)
+    return replace(new, state={**new.state, "next": starts})
+
+
+def _name(scope: str | None) -> str:
+    return "" if scope is None else f"={scope}"
+
+
+def measure(
+    limits: Mapping[str, StoredLimit], slots: Iterable[Slot], groups: Iterable[HeldGroup], now: datetime
+) -> dict[str, Gauge]:
+    """The gauges of `limits`, and of all gates of `groups`. `limits` also has the rows of keys."""
+    gauges = {name: Gauge(limit, now) for name, limit in limits.items() if not name.startswith(KEY_ROW)}
+    for row in (row for name, row in limits.items() if name.startswith(KEY_ROW)):
+        gauge, key = gauges.get(row.own["limit"]), row.own["key"]
+        if gauge is not None and SWEPT in gauge.state:
+            gauge.circuits[key] = circuit_of(gauge.limit, key, dict(row.state), now)
+    for group in groups:
+        for name, key in gates_in(group.limits):
+            if name not in gauges:  # the limit of a job, or a limit that was removed
+                gauges[name] = Gauge(StoredLimit(name, code={"running": 1} if name.startswith(JOB) else {}), now)
+            gauges[name].holds(key, group.since)
+    for slot in slots:
+        for name, key in gates_in(slot.limits):
+            if name in gauges:
+                gauges[name].count(queue_in(slot.limits), key, slot)
+    for gauge in gauges.values():
+        gauge.recover()
+    return gauges
+
+
+def wait_of(gauges: Mapping[str, Gauge], group: HeldGroup) -> float:
+    """The time in seconds until all limits of a group have room."""
+    return max(gauges[name].wait(group.queue, key) for name, key in gates_in(group.limits))

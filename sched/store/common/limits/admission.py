@@ -1,0 +1,120 @@
+"""Decides which held runs start, and says what the others wait for. Every store uses this, and provides the statements."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Protocol, cast
+
+from rota.sched.model.limits.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
+from rota.sched.model.limits.circuit import key_row
+from rota.sched.model.limits.gates import JOB, SWEPT
+from rota.sched.model.limits.groups import gates_in
+from rota.sched.store.common.limits.renew_gates import ChangingLimits, without_outdated
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from datetime import datetime
+
+    from rota.sched.model.limits import StoredLimit
+    from rota.sched.model.limits.admission import Slot
+    from rota.sched.store.common.limits.held import Holding
+    from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
+
+COUNTED = 10_000
+"""The runs ahead of a held run are counted up to this number."""
+_ALL = 2**31 - 1
+
+
+class Admitting(ChangingLimits, Protocol):
+    """The statements that a store provides for held runs."""
+
+    def known_limits(self) -> Steps[dict[str, StoredLimit]]:
+        """All limits by name."""
+
+    def occupied(self) -> Steps[list[Slot]]:
+        """The published runs that have limits."""
+
+    def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
+        """Locks jobs, so that no new tick of them starts. Returns those without a run that is published or waits for a retry."""
+
+    def lanes(self, most: int) -> Steps[list[HeldGroup]]:
+        """The held runs, counted up to `most` in each group. Stores of other people implement it under this name."""
+
+    def ahead(self, limits: str, due_at: str, most: int) -> Steps[int]:
+        """The number of held runs with the same limits that were due before this time, up to `most`."""
+
+
+def limits_of(
+    store: Admitting, gates: Iterable[str], known: Mapping[str, StoredLimit] | None = None
+) -> Steps[dict[str, StoredLimit]]:
+    """Adds the limits that these gates name to `known`, and the rows of their keys."""
+    found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
+    if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():
+        found |= yield from store.named_limits(names)
+    if names := {key_row(name, key) for name, key in named if name in found and SWEPT in found[name].state}:
+        found |= yield from store.named_limits(names)
+    return found
+
+
+def may_start(store: Admitting, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
+    """The groups whose gates are up to date, and whose jobs are all free. Locks these jobs."""
+    groups = yield from without_outdated(store, groups)
+    jobs = sorted({job for group in groups for job in group.jobs})
+    free = (yield from store.free_jobs(jobs)) if jobs else set()
+    return [group for group in groups if free.issuperset(group.jobs)]
+
+
+def next_turns(
+    store: Admitting, groups: Sequence[HeldGroup], queues: Collection[str], now: datetime, most: int
+) -> Steps[Turns]:
+    """Decides which held runs start now, at most `most`. Skips groups whose queue is not in `queues`.
+
+    This is for a store that reads all groups. `find_turns.py` reads only those that are next.
+    """
+    ours = yield from may_start(store, [group for group in groups if group.queue in queues])
+    if not ours:
+        return Turns({}, {}, AGAIN)
+    limits = yield from limits_of(store, (group.limits for group in ours))
+    return plan(limits, (yield from store.occupied()), ours, now, most)
+
+
+def limits_in_use(store: Admitting) -> Steps[list[Row]]:
+    """All limits, with what waits for them."""
+    known, now = (yield from store.known_limits()), (yield from store.clock())
+    return overview(known, (yield from store.occupied()), (yield from store.lanes(_ALL)), now) if known else []
+
+
+def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
+    """Adds `waits` to held runs: the limit that holds them, why, all limits that do, and how many runs are ahead."""
+    for run in runs:
+        if run["state"] == "held":
+            limits, due_at = json.dumps(run["limits"], ensure_ascii=False), run["due_at"]
+            known, now = (yield from limits_of(store, [limits])), (yield from store.clock())
+            found = held_by(known, (yield from store.occupied()), HeldGroup(limits, 1, due_at), now)
+            run["waits"] = {**found, "ahead": (yield from store.ahead(limits, due_at, COUNTED))}
+            yield from _name_replaced(store, run)
+
+
+def add_causes(store: Admitting, held: list[Row]) -> Steps[None]:
+    """Like `add_waits` for a list of held runs. It reads the limits once, and does not count the runs ahead."""
+    if not held:
+        return
+    texts = [json.dumps(run["limits"], ensure_ascii=False) for run in held]
+    known, now = (yield from limits_of(store, texts)), (yield from store.clock())
+    occupied = yield from store.occupied()
+    for run, limits in zip(held, texts, strict=True):
+        run["waits"] = dict(held_by(known, occupied, HeldGroup(limits, 1, run["due_at"]), now))
+        yield from _name_replaced(store, run)
+
+
+def _name_replaced(store: Admitting, run: Row) -> Steps[None]:
+    """Corrects the cause `overlap` of a run whose last gate is that of another job, which it replaces."""
+    other = str(run["limits"][-1][0]).removeprefix(JOB)
+    for cause in (run["waits"], *run["waits"].get("all", ())):
+        if cause["limit"] == "overlap" and other != run["job_id"]:
+            running = Filter(job=other, state="running")  # in any other state, it gets no further attempt
+            ended = not (yield from cast("Holding", store).rows("run", running))
+            why = "has ended" if ended else "has to end its attempt"
+            cause.update(limit="replaced", why=f"job {other}, which it replaces, {why}", ended=ended)

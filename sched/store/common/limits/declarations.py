@@ -1,0 +1,107 @@
+"""Stores what workers declare, and keeps the limits in line with it. `rota.sched.model.limits.declarations` has the rules."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from dataclasses import replace
+from datetime import timedelta
+from typing import TYPE_CHECKING, Protocol
+
+from rota.sched.model.limits.declarations import Fleet, declarations, declare, declared_limits, with_declarations
+from rota.sched.store.common.limits.renew_gates import ChangingLimits, next_portion, store_limits
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from rota.sched.model.limits.gates import StoredLimit
+    from rota.sched.model.names import Announced, HandlerRow
+    from rota.sched.store.transaction import Steps
+
+
+class Declaring(ChangingLimits, Protocol):
+    """The statements of a store that knows which workers declare a limit."""
+
+    @abstractmethod
+    def announced(self, names: Sequence[str] | None) -> Steps[list[Announced]]:
+        """The rows of the handlers with these short names, or of all handlers."""
+
+    @abstractmethod
+    def write_declarations_of(self, row: Announced) -> Steps[None]:
+        """Stores the options and the declarations of a handler."""
+
+    @abstractmethod
+    def live_workers(self) -> Steps[list[int]]:
+        """The ids of the live workers."""
+
+
+def announce_handlers(
+    store: Declaring,
+    handlers: Sequence[HandlerRow],
+    members: list[int] | None,
+    write: Callable[[list[HandlerRow]], Steps[None]],
+) -> Steps[None]:
+    """Adds the declarations of `members` to handlers, has `write` store these, and changes the limits to match."""
+    yield from store.lock_turns()
+    rows = yield from store.announced(None)
+    fleet, before = (yield from _fleet(store, rows)), {(row.app, row.name): row for row in rows}
+    yield from write([declare(each, before.get((each.app, each.name)), members, fleet) for each in handlers])
+    if (former := _names(rows)) or any(each.options.get("limit") for each in handlers):
+        yield from settle_limits(store, former)
+
+
+def unsettled(store: Declaring, *, left: bool = False) -> Steps[bool]:
+    """Whether `settle_limits` has something to do. Takes no lock."""
+    return any((yield from _changes(store, (), left=left)))
+
+
+def settle_limits(store: Declaring, former: Collection[str] = (), *, left: bool = False) -> Steps[bool]:
+    """Drops the declarations that count no more, and stores the limits of the others. Returns whether a limit has changed.
+
+    former: more limits that handlers may have lost.
+    left: a worker has just left, so a recent announcement without a member may have been its own.
+    """
+    yield from store.lock_turns()
+    rows, limits = yield from _changes(store, former, left=left)
+    for row in rows:
+        yield from store.write_declarations_of(row)
+    if limits:
+        yield from store_limits(store, (yield from store.named_limits(limits)), limits)
+    return bool(limits)
+
+
+def catch_up(store: Declaring) -> Steps[bool]:
+    """A scheduler's share in a change of limits. Returns whether it should continue at once."""
+    if (yield from store.regating()) is None:
+        return False
+    yield from store.lock_turns()
+    progress = yield from store.regating()
+    if progress is None:
+        return False
+    if progress.after is None and (yield from settle_limits(store)):
+        return True  # the pass has to begin after this change is committed
+    return (yield from next_portion(store))
+
+
+def _changes(
+    store: Declaring, former: Collection[str], *, left: bool
+) -> Steps[tuple[list[Announced], dict[str, StoredLimit]]]:
+    """The rows of handlers and the limits that have to change, as they will be."""
+    rows = yield from store.announced(None)
+    if not (names := {*former, *_names(rows)}) and not any("on_dead" in row.options for row in rows):
+        return [], {}
+    fleet = yield from _fleet(store, rows)
+    fleet = replace(fleet, joining=timedelta(0)) if left else fleet
+    pruned = [
+        row._replace(**with_declarations(row.options, kept))
+        for row in rows
+        if len(kept := fleet.in_force(row)) < len(declarations(row))
+    ]
+    return pruned, declared_limits(rows, fleet, (yield from store.named_limits(names)))
+
+
+def _names(rows: Sequence[Announced]) -> set[str]:
+    return {each.limit["name"] for row in rows for each in declarations(row) if each.limit}
+
+
+def _fleet(store: Declaring, rows: Sequence[Announced]) -> Steps[Fleet]:
+    return Fleet.of(rows, (yield from store.live_workers()), (yield from store.clock()))

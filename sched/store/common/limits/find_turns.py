@@ -1,0 +1,219 @@
+"""One look at held runs, whose cost does not depend on the number of keys, tenants or limits.
+
+The index of held runs sorts them by their gates, so the groups with the same queue and the same first limit are neighbours: a
+*family*. The first limits of tenants count as one, and so do those of jobs. A look finds the families, and skips those whose
+queue or limit has no room. The families of one limit form its line. If a line is long, the look reads only the window after the
+latest turn, whose place all schedulers share in the state of the limit.
+
+If few keys of a window can start, the next look reads the next window, and so sweeps the line. Meanwhile the room goes to groups that
+have lately arrived or started, so that a healthy key does not wait for a sweep over thousands of paused ones.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from rota.sched.model.limits import JOB
+from rota.sched.model.limits.admission import AGAIN, PLACE, Turns, Window, plan
+from rota.sched.model.limits.circuit import NEVER
+from rota.sched.model.limits.gauge import measure
+from rota.sched.model.limits.groups import TENANT, HeldGroup, gates_in, place_of, queue_in, shared_in
+from rota.sched.store.common.limits.admission import Admitting, limits_of, may_start
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from datetime import datetime
+
+    from rota.sched.model.limits import StoredLimit
+    from rota.sched.store.transaction import Steps
+
+WINDOW = 100
+"""The most groups of a line that one look reads."""
+SWEEP = 0.05
+"""The pause before the next window, in seconds, if most keys of a window could not start."""
+BUSY_SWEEP = 0.25
+"""The same while the scheduler has a backlog of other jobs, which would otherwise lose a sixth of their rate."""
+_CHUNK = 20
+"""The number of groups that a look reads at once while it finds the families."""
+_RECENT = 50
+"""A scheduler remembers this many groups that have arrived, and as many that have started."""
+
+
+class Looking(Admitting, Protocol):
+    """The statements that a store provides for a look."""
+
+    def held_between(self, low: str, high: str, most: int) -> Steps[list[str]]:
+        """The gates of the first `most` groups between these texts, without both ends, in the order of their characters."""
+
+    def held_in(self, gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
+        """The groups with these gates, counted up to `most`."""
+
+
+@dataclass
+class Bookmarks:
+    """What a scheduler remembers between its looks. It only saves time, so it may be lost or outdated."""
+
+    window: int = WINDOW
+    sweep: float = SWEEP
+    any_held: bool = False
+    """Whether the last look found held runs."""
+    sweeps: dict[str, tuple[str, str]] = field(default_factory=dict)
+    """For each long line, the place of its latest turn, and how far the looks have come since."""
+    narrow: dict[str, int] = field(default_factory=dict)
+    """The size of the next window of each long line whose limit has run out of room. A rate may have room for only one run."""
+    arrived: list[str] = field(default_factory=list)
+    started: list[str] = field(default_factory=list)
+
+    @property
+    def enough(self) -> int:
+        """With this many starts in a window, the next look comes at once."""
+        return max(1, self.window // 10)
+
+    def note(self, gates: Iterable[str]) -> None:
+        """Notes the gates of runs that have just been held."""
+        self.arrived = _latest(self.arrived, gates)
+
+
+def _latest(old: Sequence[str], new: Iterable[str]) -> list[str]:
+    latest = dict.fromkeys(new)
+    return [*(each for each in old if each not in latest), *latest][-_RECENT:]
+
+
+class _Family(NamedTuple):
+    """name: its line. start: the text with which its gates start. known: its first groups. whole: there are no others."""
+
+    name: str
+    start: str
+    known: Sequence[str]
+    whole: bool
+
+    @property
+    def end(self) -> str:
+        return self.start[:-1] + chr(ord(self.start[-1]) + 1)
+
+
+def _family_of(gates: str) -> tuple[str, str]:
+    """The name and the start of a group's family."""
+    first = gates_in(gates)[0][0]
+    name = next((kind for kind in (TENANT, JOB) if first.startswith(kind)), None)
+    return name or first, gates.removesuffix(place_of(gates)) + (f'["{name}' if name else f'["{first}"')
+
+
+def _families(store: Looking) -> Steps[list[_Family]]:
+    families: list[_Family] = []
+    while True:
+        chunk = yield from store.held_between(families[-1].end if families else "", "]", _CHUNK)
+        found: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+        for gates in chunk:
+            found[_family_of(gates)].append(gates)
+        more = len(chunk) == _CHUNK
+        families += [_Family(*each, known, not (more and chunk[-1] in known)) for each, known in found.items()]
+        if not more:
+            return families
+
+
+def _after(store: Looking, families: Iterable[_Family], place: str, most: int) -> Steps[list[str]]:
+    """The first `most` groups of a line after a place. Its first groups follow its last."""
+    found: list[str] = []
+    for family in families:
+        if family.whole:
+            found += family.known
+            continue
+        low = max(family.start, family.known[0].removesuffix(place_of(family.known[0])) + place)
+        some = yield from store.held_between(low, family.end, most)
+        if len(some) < most and low > family.start:
+            some += yield from store.held_between(family.start, min(low + "!", family.end), most - len(some))
+        found += some
+    return sorted(set(found), key=lambda gates: (place_of(gates) <= place, place_of(gates), gates))[:most]
+
+
+def _latest_turn(limits: Mapping[str, StoredLimit], states: Mapping[str, Mapping[str, object]], name: str) -> str:
+    state = states.get(name) or (limits[name].state if name in limits else {})
+    place = state.get(PLACE)
+    return str(place[0]) if isinstance(place, list) else ""
+
+
+def look(  # noqa: PLR0913 - as `next_turns`, and the memory
+    store: Looking, marks: Bookmarks, queues: Collection[str], now: datetime, most: int, *, dry: bool = False
+) -> Steps[Turns]:
+    """Decides which held runs start now, at most `most`. Skips the runs of other queues than `queues`.
+
+    dry: the caller starts no runs. If some could start, the next look finds them again.
+    """
+    families = yield from _families(store)
+    marks.any_held = bool(families)
+    families = [family for family in families if queue_in(family.known[0]) in queues]
+    if not families:
+        return Turns({}, {}, AGAIN)
+    heads = [family.known[0] for family in families]
+    limits, slots = (yield from limits_of(store, heads)), (yield from store.occupied())
+    gauges = measure(limits, slots, [HeldGroup(head, 1, NEVER) for head in heads], now)
+    lines: defaultdict[str, list[_Family]] = defaultdict(list)
+    full = []  # one group stands for each family without room, so that the plan knows how long it waits
+    for family, head in zip(families, heads, strict=True):
+        if any(gauges[name].wait(queue_in(head), None) for name in shared_in(head)):
+            full.append(head)
+        else:
+            lines[family.name].append(family)
+
+    short: list[str] = []
+    long: dict[str, _Part] = {}
+    for name, line in lines.items():
+        turn = _latest_turn(limits, {}, name)
+        since, place = marks.sweeps.get(name, ("", ""))
+        place = place if since == turn else turn
+        size = marks.narrow.get(name, marks.window)
+        found = yield from _after(store, line, place, size + 1)
+        if len(found) <= size:
+            short += found
+            marks.narrow.pop(name, None)
+        else:
+            starts = tuple(family.start for family in line if size == marks.window)
+            recent = [*(each for each in marks.arrived if each not in marks.started), *marks.started]
+            spare = [each for each in recent if each.startswith(starts)]
+            long[name] = _Part(place, found[:-1], spare)
+
+    in_windows = [gates for part in long.values() for gates in part.gates]
+    spares = [gates for part in long.values() for gates in part.spare]
+    limits = yield from limits_of(store, [*short, *in_windows, *spares], limits)
+    weights = (rule.get("weight", 1) for limit in limits.values() for rule in limit.own.get("keys", {}).values())
+    groups: dict[str, HeldGroup] = {}
+    for some, count in (([*full, *in_windows], max(weights, default=1) + 1), ([*short, *spares], most)):
+        groups |= {group.limits: group for group in ((yield from store.held_in(some, count)) if some else ())}
+    waiting = [groups.pop(head) for head in full if head in groups]
+    free = {group.limits: group for group in (yield from may_start(store, list(groups.values())))}
+
+    def among(gates: Iterable[str]) -> list[HeldGroup]:
+        return [free[each] for each in gates if each in free]
+
+    windows = [Window(name, among(part.gates), among(part.spare), marks.enough) for name, part in long.items()]
+    turns = plan(limits, slots, [*waiting, *among(short)], now, most, windows=windows)
+    if dry and (turns.take or not most):
+        return turns
+    return _move_on(marks, long, limits, turns)
+
+
+class _Part(NamedTuple):
+    """A window before its groups are counted, and the place after which it begins."""
+
+    place: str
+    gates: Sequence[str]
+    spare: Sequence[str]
+
+
+def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, StoredLimit], turns: Turns) -> Turns:
+    """Notes where each long line continues. Shortens the wait while a line has room, and keys that no look has seen."""
+    taken = [group.limits for group in turns.take]
+    soonest = turns.soonest
+    for name, part in long.items():
+        end = place_of(part.gates[-1])
+        marks.sweeps[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end)
+        served = len(set(part.gates).intersection(taken))
+        marks.narrow[name] = min(marks.window, marks.enough + 2 * served) if name in turns.stops else marks.window
+        if name not in turns.stops and (served or end > part.place):  # a sweep rests once in each round
+            soonest = min(soonest, 0.0 if served >= marks.enough else marks.sweep)
+    if long:
+        marks.started = _latest(marks.started, taken)
+    return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns

@@ -1,0 +1,111 @@
+"""Lets users' changes reach runs that limits hold. Every store uses this, and provides the statements (`HeldChanges`).
+
+| the held run | pause | update |
+|---|---|---|
+| is a one-off job that has never begun | it becomes a job again, which changes like any other | the same |
+| belongs to a schedule | it is paused with the schedule | it gets the new definition, unless it has begun before |
+| is any other run, such as a retry | it records the pause itself | refused |
+
+Each function locks the runs first. So admission either has started a run before the change, or sees the change.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.model.edits import Pause, PauseResult
+from rota.sched.model.limits import held
+from rota.sched.model.limits.gates import JOB
+from rota.sched.store.optional import HeldChanges
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import datetime
+
+    from rota.sched.model.edits import Resume
+    from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row, RowKind
+
+
+class Holding(HeldChanges, Protocol):
+    """The statements that a store provides for changes to held runs."""
+
+    def clock(self) -> Steps[datetime]:
+        """The store's time."""
+
+    def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]:
+        """Lists jobs or runs as `find` does. The filter's `job` is a full id."""
+
+
+def _unpublished(store: Holding, job_id: str) -> Steps[list[Row]]:
+    """Locks and reads the runs of a job that have no message."""
+    ticks = set((yield from store.lock_unpublished(job_id)))
+    runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if ticks else []
+    return [run for run in runs if run["scheduled_for"] in ticks]
+
+
+def take_back(store: Holding, job_id: str) -> Steps[bool]:
+    """Turns the run of a one-off job into a job again, if it has never begun. Returns whether it did."""
+    runs = yield from _unpublished(store, job_id)
+    if len(runs) != 1 or not held.is_untouched(runs[0]) or held.is_paused(runs[0]):
+        return False
+    if (yield from _is_tick(store, runs[0])):
+        return False
+    yield from store.unclaim(job_id, runs[0]["scheduled_for"])
+    return True
+
+
+def _is_tick(store: Holding, run: Row) -> Steps[bool]:
+    """Whether a run shows that it belongs to a schedule. The only run of an ended schedule may not, and is like a one-off job."""
+    takes_turns = any(gate[0] == JOB + run["job_id"] for gate in (run["limits"] or [])[1:])
+    if takes_turns or run["catchup"] or run["missed"] or {"app", "expect"} & set(run["policy"] or ()):
+        return True
+    kinds: tuple[RowKind, ...] = ("job", "run", "dead", "history")
+    found = 0
+    for kind in kinds:
+        found += len((yield from store.rows(kind, Filter(job=run["job_id"], limit=2))))
+    return found > 1
+
+
+def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[PauseResult | None]:
+    """Pauses or resumes the held runs of a job that has no row. None if it has no such run."""
+    runs = [run for run in (yield from _unpublished(store, job_id)) if run["state"] == "held"]
+    if not runs:
+        return None
+    paused = [run for run in runs if held.is_paused(run)]
+    if not isinstance(change, Pause):
+        yield from store.write_held(job_id, [held.resumed(run) for run in paused])
+        return PauseResult(job_id, paused=False, changed=bool(paused))
+    now = rfc3339((yield from store.clock()))
+    earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in paused if run["paused_by"]]
+    who = earlier[0] if earlier else (change.by, now, change.reason or None)
+    yield from store.write_held(job_id, [held.paused(run, *who) for run in runs if not held.is_paused(run)])
+    return PauseResult(job_id, True, len(paused) < len(runs), *who)
+
+
+def pause_ticks(store: Holding, job_id: str) -> Steps[None]:
+    """Pauses the held runs of a locked schedule. Admission pauses those that are held later, when their turn comes."""
+    runs = yield from _unpublished(store, job_id)
+    yield from store.write_held(job_id, [held.paused(run) for run in runs if run["state"] == "held"])
+
+
+def resume_ticks(store: Holding, job_id: str) -> Steps[None]:
+    """Resumes the held runs of a locked schedule."""
+    runs = yield from _unpublished(store, job_id)
+    yield from store.write_held(job_id, [held.resumed(run) for run in runs if held.is_paused(run)])
+
+
+def revise_ticks(store: Holding, job_id: str, settled: Sequence[datetime]) -> Steps[None]:
+    """Gives the held ticks of a locked schedule its current arguments, queue and policy, and with them new limits.
+
+    settled: the ticks that the update itself has turned into runs of the old definition.
+    """
+    old = set(map(rfc3339, settled))
+    runs = [run for run in (yield from _unpublished(store, job_id)) if run["limits"]]
+    runs = [run for run in runs if held.is_untouched(run) and run["scheduled_for"] not in old]
+    if runs:
+        yield from store.inherit(job_id, [run["scheduled_for"] for run in runs])
+    going = [run for run in runs if run["state"] == "held" and not held.is_paused(run)]
+    yield from store.write_held(job_id, [held.resumed(run) for run in going])

@@ -1,0 +1,92 @@
+"""Stores the pauses of single keys, and the faults that workers report. `rota.sched.model.limits.circuit` has the rules."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import TYPE_CHECKING, Protocol
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.errors import UsageError
+from rota.sched.model.limits import PauseLimit, ReportOutcomes, StoredLimit, changed
+from rota.sched.model.limits.circuit import KEY_ROW, circuit_of, key_row
+from rota.sched.model.limits.gates import SWEPT
+from rota.sched.model.limits.groups import gates_in
+from rota.sched.store.common.limits import Limiting
+from rota.sched.store.common.limits.renew_gates import store_limits
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import datetime
+
+    from rota.sched.store.transaction import Steps
+
+SWEEP_EVERY, SWEEP_MOST = timedelta(minutes=1), 200
+"""While keys of a limit fail, the rows of its idle keys are deleted this often, and this many in one transaction."""
+
+
+class Pausing(Limiting, Protocol):
+    """The statements that a store provides for pauses."""
+
+    def withdraw_groups(self, name: str, gates: Sequence[str]) -> Steps[None]:
+        """Makes the published runs of limit `name` that have these gates pass their limits again, unless they have begun."""
+
+
+def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps[None]:
+    """Carries out a report, or the pause or resume of one key."""
+    now, name, key = (yield from store.lock_turns()), change.name, change.key
+    row_name = name if key is None else key_row(name, key)
+    known = yield from store.named_limits({name, row_name})
+    if name not in known and isinstance(change, ReportOutcomes):
+        return  # the limit was removed meanwhile
+    limit = known.get(name) or changed((yield from store.known_limits()), PauseLimit(name, 0, ""), now)
+    if key is not None and limit.key is None and SWEPT not in limit.state:  # a renamed limit may still have paused keys
+        raise UsageError(f"limit {name} has no keys: leave out the key, or give the limit a key in the code")
+    old = limit if key is None else StoredLimit(row_name, own={"limit": name, "key": key})
+    if SWEPT in limit.state:
+        old = known.get(row_name, old)
+    slots = [
+        slot
+        for slot in (yield from store.occupied())
+        if any(gate[0] == name and key in {None, gate[1]} for gate in gates_in(slot.limits))
+    ]
+    circuit = circuit_of(limit, key, dict(old.state), now)
+    change.carry_out(circuit, sum(slot.number for slot in slots))
+    if circuit.state == old.state:
+        return
+    rows = {} if key is None else (yield from _sweep(store, limit, now))
+    rows[row_name] = replace(old, state=circuit.state) if circuit.state or key is None else StoredLimit(row_name)
+    if name in known:
+        yield from store.write_limits(rows)
+    else:  # a new limit of a queue
+        yield from store_limits(store, {}, rows)
+    if circuit.paused and circuit.state["until"] != old.state.get("until"):
+        if key is None:
+            yield from store.withdraw(name)
+        elif published := [slot.limits for slot in slots if not slot.running]:
+            yield from store.withdraw_groups(name, published)
+
+
+def _sweep(store: Pausing, limit: StoredLimit, now: datetime) -> Steps[dict[str, StoredLimit]]:
+    """The rows to write, so that the idle keys of a limit are deleted, and looks read the others."""
+    if limit.state.get(SWEPT, "") > rfc3339(now - SWEEP_EVERY):
+        return {}
+    idle = [
+        row.name
+        for row in (yield from _key_rows(store, limit.name))
+        if SWEPT not in limit.state or circuit_of(limit, row.own["key"], dict(row.state), now).idle
+    ]
+    if SWEPT in limit.state and len(idle) > SWEEP_MOST:
+        return {name: StoredLimit(name) for name in idle[:SWEEP_MOST]}
+    state = {**limit.state, SWEPT: rfc3339(now)}
+    return {**{name: StoredLimit(name) for name in idle}, limit.name: replace(limit, state=state)}
+
+
+def _key_rows(store: Pausing, name: str) -> Steps[list[StoredLimit]]:
+    known = yield from store.known_limits()
+    return [row for row in known.values() if row.name.startswith(KEY_ROW) and row.own["limit"] == name]
+
+
+def resume_keys(store: Pausing, name: str) -> Steps[None]:
+    """Deletes the rows of all keys of a limit."""
+    yield from store.write_limits({row.name: StoredLimit(row.name) for row in (yield from _key_rows(store, name))})

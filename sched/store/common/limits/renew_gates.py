@@ -1,0 +1,142 @@
+"""Applies a change of limits to the runs that wait.
+
+A run stores its gates when a scheduler claims it. A change that adds, removes or re-keys a limit makes them out of date. The change
+itself renews the gates of the first portion of runs, and leaves a note in the store. Schedulers then pass over all held runs, one
+portion in each transaction. Their pass begins after the change is committed, so it also finds the runs of claims that raced with it.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from rota.sched.model.limits.gauge import with_new_rates
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+    from datetime import datetime
+
+    from rota.sched.model.limits.admission import HeldGroup
+    from rota.sched.model.limits.gates import StoredLimit
+    from rota.sched.store.transaction import Steps
+
+PORTION = 1000
+"""The most runs that one transaction looks at."""
+
+
+class Progress(NamedTuple):
+    """How far the pass over the held runs has come.
+
+    after: the job id and tick of the last run that it has seen. None before the first portion.
+    again: whether another pass has to follow.
+    """
+
+    after: Sequence[str] | None = None
+    again: bool = False
+
+
+class ChangingLimits(Protocol):
+    """The statements with which a store changes limits. `BaseStore` has defaults for all but the first four."""
+
+    def clock(self) -> Steps[datetime]:
+        """The store's time."""
+
+    def lock_turns(self) -> Steps[datetime]:
+        """Waits until no other transaction changes limits or starts held runs. Returns the store's time."""
+
+    def write_limits(self, limits: Mapping[str, StoredLimit]) -> Steps[None]:
+        """Stores limits. Deletes those that nothing uses any more."""
+
+    def withdraw(self, name: str | None) -> Steps[None]:
+        """Makes published runs pass their limits again. Those that a worker has begun continue, and count from now on.
+
+        These are the runs of the limit `name`, and those that were published before a limit applied to them.
+        """
+
+    def named_limits(self, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+        """The limits with these names, as far as they exist."""
+
+    def regating(self) -> Steps[Progress | None]:
+        """The progress of the pass. None if all gates are up to date."""
+
+    def note_regating(self, progress: Progress | None) -> Steps[None]:
+        """Stores the progress of the pass."""
+
+    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
+        """Renews the gates of the held runs among the next `most`, in the order of their keys. One without gates becomes ready.
+
+        In the result, `after` is None at the end of the runs, and `again` says that it had to skip a locked run.
+        """
+
+    def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+        """The limits of those groups in which one of the next runs has gates that are out of date."""
+
+
+def store_limits(store: ChangingLimits, old: Mapping[str, StoredLimit], new: Mapping[str, StoredLimit]) -> Steps[None]:
+    """Stores limits, and applies their new rules and gates to the runs that wait."""
+    now = yield from store.clock()
+    yield from store.write_limits({name: with_new_rates(old.get(name), limit, now) for name, limit in new.items()})
+    regated = any(_reach(old.get(name)) != _reach(limit) for name, limit in new.items())
+    changed = [name for name, limit in sorted(new.items()) if name in old and _rules(old[name]) != _rules(limit)]
+    for name in changed:
+        yield from store.withdraw(name)
+    if regated and not changed:
+        yield from store.withdraw(None)
+    if regated:
+        yield from store.regate(None, PORTION)
+        yield from request_pass(store)
+
+
+def _reach(limit: StoredLimit | None) -> object:
+    """All of a limit that the gates of runs depend on."""
+    if limit is None or limit.useless:
+        return None
+    return list(limit.handlers), limit.key, limit.code.get("except") or {}, limit.code.get("keyed")
+
+
+def _rules(limit: StoredLimit) -> object:
+    """All of a limit that a published run has been checked against."""
+    return {**limit.code, "except": None}, limit.own, limit.state.get("until")
+
+
+def request_pass(store: ChangingLimits) -> Steps[None]:
+    """Has the schedulers pass over all held runs. A pass that has begun ends first, so frequent changes starve no run."""
+    progress = (yield from store.regating()) or Progress()
+    yield from store.note_regating(progress._replace(again=True))
+
+
+def next_portion(store: ChangingLimits) -> Steps[bool]:
+    """Continues the pass, if there is one. Returns whether it is in the middle of the runs. The caller has locked the turns."""
+    progress = yield from store.regating()
+    if progress is None:
+        return False
+    if progress.after is None:
+        yield from store.withdraw(None)
+    after, skipped = yield from store.regate(progress.after, PORTION)
+    again = skipped or (progress.again and progress.after is not None)
+    yield from store.note_regating(Progress(after, again) if after or again else None)
+    return after is not None
+
+
+def without_outdated(store: ChangingLimits, groups: Sequence[HeldGroup]) -> Steps[list[HeldGroup]]:
+    """Leaves out the groups that the pass has yet to reach, because their runs would use up turns without starting.
+
+    A group also waits if such a group has an older run with one of its gates. Of the others, only the runs that were checked count.
+    """
+    if not (groups and (yield from store.regating())):
+        return list(groups)
+    checked = [group._replace(held=min(group.held, max(2, PORTION // len(groups)))) for group in groups]
+    outdated = yield from store.outdated({group: group.held for group in checked})
+    oldest: dict[tuple[str, ...], str] = {}
+    for group in sorted(checked, key=lambda group: group.since, reverse=True):
+        if group.limits in outdated:
+            oldest |= dict.fromkeys(_gates(group), group.since)
+    return [
+        group
+        for group in checked
+        if group.limits not in outdated and all(group.since <= oldest.get(gate, group.since) for gate in _gates(group))
+    ]
+
+
+def _gates(group: HeldGroup) -> list[tuple[str, ...]]:
+    return [tuple(gate) for gate in json.loads(group.limits)[1:]]
