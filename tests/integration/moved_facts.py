@@ -85,6 +85,7 @@ def refused(client):
         "cancel a name": lambda: client.cancel("ended"),
         "backfill": lambda: client.backfill("ended", SECOND, SECOND, unknown=True),
         "redrive": lambda: client.redrive("dead"),
+        "replace": lambda: client.submit(work.call("lost"), key="document", on_conflict="replace"),
         "resume": lambda: client.resume(paused["job_id"]),
     }
     done = []

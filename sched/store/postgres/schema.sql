@@ -1,8 +1,8 @@
 -- The schema of the Postgres store after all migrations, for reading. `rota migrate` does not use this file: change the schema with a
 -- migration (docs/contributing/compatibility.md), and then repeat the change here. tests/store/test_schema.py compares the two.
 --
--- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. Their shared columns have a
--- comment where they first appear. A job id and a `scheduled_for` identify a run.
+-- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. A column that they share has its
+-- comment only where it first appears. A job id and a `scheduled_for` identify a run. A *block* is a handler's `ctx.transaction()`.
 --
 -- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; events; on dead; needs;
 -- submits from SQL; older programs; first rows.
@@ -33,12 +33,12 @@ create table rota.job (
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
-  next_run_at timestamptz not null,         -- when that run is due (jitter moves it)
+  next_run_at timestamptz not null,         -- when that run is due (jitter moves it); 9999-12-30 while the job waits for others
   runs_left integer,                        -- ticks that may still become runs; null for any number
   missed integer default 0,                 -- ticks skipped since the last one that became a run; null if too many to count
   held boolean not null default false,      -- the schedule waits for the end of one of its runs
   zone_data text collate "C",               -- the IANA release that computed scheduled_for, and the UTC offset at that time
-  ahead timestamptz[],                      -- ticks from the first time up to the second ran while the clock was ahead
+  ahead timestamptz[],                      -- two times; the ticks between them have run early, while the server's clock was ahead
   -- What happened to it.
   created_at timestamptz not null,
   version integer not null default 1,       -- 1, plus 1 for each change of its definition
@@ -81,9 +81,11 @@ create table rota.run (
   expires_at timestamptz,                   -- too late to begin from then on; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
-  limits text collate "C",                  -- a JSON array: the queue (empty while the run is paused), and each limit with its key
+  limits text collate "C",                  -- a JSON array: the queue ("" while the run is paused), and each limit with its key. It is
+                                            -- text, so that an index orders equal ones together, and finds them by their start
   -- The message.
-  ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held
+  ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held;
+                                            -- null if it needs none
   dispatch bigint not null,                 -- the number in the run's one valid message
   scheduler bigint,                         -- the member that gave this number
   dispatched_at timestamptz,                -- when the run got a later number; the first one dates from claimed_at
@@ -97,14 +99,14 @@ create table rota.run (
   losses smallint not null default 0,       -- workers lost since the claim or redrive
   errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
   retry_at timestamptz,
-  checkpoint jsonb,                         -- the latest one of its attempts; see also the table `checkpoint`
+  checkpoint jsonb,                         -- the latest one of its attempts; without one, the table `checkpoint` counts
   progress jsonb,                           -- unused, but older clients select it; see the table `progress`
   -- What users did to it.
   cancel_requested boolean not null default false,
   cancel_reason text,                       -- who cancelled it, and why
   lineage jsonb,                            -- an array, one entry for each redrive: when, by whom, and the cause of death
   backfill text,                            -- who has backfilled the tick, and why it was missed; null for other runs
-  paused_by text,                           -- the pause of a held run whose job has no row
+  paused_by text,                           -- the pause of a held run whose job has no row; otherwise null
   paused_reason text,
   paused_at timestamptz,
   primary key (job_id, scheduled_for),
@@ -129,7 +131,8 @@ create index run_slots on rota.run (limits) where limits is not null and ready_a
 create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
 create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
 
--- Append-only, with one partition for each day. create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
+-- One partition for each day. Only a handler that ends after its block changes its row, on the same day.
+-- create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
 create table rota.history (
   job_id uuid not null,
   scheduled_for timestamptz not null,
@@ -158,7 +161,7 @@ alter table rota.history replica identity full;  -- logical replication needs th
 create index history_latest on rota.history (job_id, ended_at);
 create index history_ended on rota.history using brin (ended_at) with (pages_per_range = 32, autosummarize = on);
 
--- A row has all that a redrive needs to make a live run again.
+-- A row has all that a redrive needs to make a live run again, except its checkpoint.
 create table rota.dead (
   job_id uuid not null,
   scheduled_for timestamptz not null,
@@ -194,7 +197,8 @@ create table rota.checkpoint (              -- the latest checkpoint that a bloc
   primary key (job_id, scheduled_for)
 );
 
--- The latest report of each running attempt. An update of `run` would make the handler's REPEATABLE READ transaction fail.
+-- The latest report of an attempt, until housekeeping finds that it has ended.
+-- An update of `run` would make the handler's REPEATABLE READ transaction fail.
 create table rota.progress (
   fence bigint primary key,
   job_id uuid not null,
@@ -205,11 +209,11 @@ create table rota.progress (
 -- WHAT DECIDES ABOUT THEM
 
 create table rota.key (                     -- idempotency keys
-  scope text not null,
+  scope text not null,                      -- the AMQP sender whose message id is the key; empty for a key that a user has given
   key text not null,
   job_id uuid not null,
   request text not null,                    -- a hash of the request; another request with the same key is refused
-  until timestamptz not null,
+  until timestamptz not null,               -- when the key expires
   primary key (scope, key)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
 create index key_until on rota.key (until);
@@ -230,7 +234,7 @@ create table rota.replaced (                -- jobs that `on_conflict="replace"`
   replacement uuid not null
 );
 
-create table rota.key_runner (              -- the replaced job of a key that was still running; later jobs of the key wait for it
+create table rota.key_runner (              -- for a key, the job that was running when it was replaced; later jobs wait for it
   scope text not null,
   key text not null,
   job_id uuid not null,
@@ -247,11 +251,11 @@ create table rota.queue (
   paused_at timestamptz
 );
 
--- A run that has limits is `held` until each of them has room.
+-- A run that has limits is `held` until each of them has room, and while it is paused.
 create table rota.limits (
   name text primary key,                    -- the name of a limit in the code, queue:NAME or tenant:NAME
   handlers text[] not null default '{}',
-  key text,                                 -- the argument that is the key, or tenant
+  key text,                                 -- the name of the argument by which it counts, or the word tenant
   code jsonb not null default '{}',         -- the rules from the code
   own jsonb not null default '{}',          -- the rules that users have set, which override them
   state jsonb not null default '{}'         -- its pause, its breaker, and whose turn is next
@@ -267,7 +271,7 @@ create table rota.regating (                -- one row while schedulers apply a 
 create table rota.access (                  -- the rights of AMQP users
   username text not null,                   -- an AMQP user, or * for every sender
   action text not null constraint access_action check (action in ('submit', 'change', 'redrive')),
-  handler text,                             -- null for all but rota_command
+  handler text,                             -- null matches every handler except rota_command, which runs shell commands
   queue text,                               -- null for all
   tenant text                               -- null for all, empty for jobs without a tenant
 );
@@ -277,7 +281,7 @@ create unique index access_once on rota.access (username, action, coalesce(handl
 create table rota.expected (                -- schedules whose policy has an `expect`
   job_id uuid primary key,
   expect double precision not null,         -- the longest time without a successful run, in seconds
-  since timestamptz not null,               -- there was no success after this time
+  since timestamptz not null,               -- its latest success, or the time from which it is watched
   overdue_at timestamptz                    -- null if it is not overdue
 ) with (fillfactor = 50);
 
@@ -329,7 +333,7 @@ create table rota.duty (                    -- work for one scheduler at a time;
   name text primary key,
   ran_at timestamptz not null default to_timestamp(0),
   told jsonb,                               -- the results of its last round
-  low timestamptz,                          -- no live run was claimed earlier
+  low timestamptz,                          -- only for recovery: no live run was claimed earlier, so sweeps read from here
   looked_at timestamptz                     -- how far the next low may move, once
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 
@@ -397,7 +401,7 @@ end $$;
 
 revoke execute on function rota.add_job_event, rota.add_run_event, rota.add_history_event, rota.add_queue_event from public;
 
--- Deaths are rare, so this event is always on. A tick that dies again updates its row, with all columns.
+-- Deaths are rare, so this event is always on. A tick that dies twice without a redrive, as after a restore, updates its row.
 create trigger "run.dead" after insert or update of fence on rota.dead for each row execute function rota.add_history_event('run.dead');
 
 
@@ -454,7 +458,7 @@ when (new.policy is null or not new.policy ? 'dead') execute function rota.react
 
 -- NEEDS
 
-create table rota.need (                    -- one row for each job that another job needs; sched/model/needs.py has the rules
+create table rota.need (                    -- one row for each waiting job and each job that it needs; sched/model/needs.py has the rules
   waiter uuid not null,
   place integer not null,                   -- the position of the member among the needs
   member uuid not null,
@@ -603,7 +607,8 @@ end $$;
 -- These refuse the members, and the requests of clients, that would store a fact in its former place (docs/guides/upgrading.md).
 alter table rota.member add constraint upgrade_this_member check (state <> 'live' or version !~ '^0[.][0-3][.]');
 alter table rota.key add constraint upgrade_this_client check (
-  scope not in ('former names', 'declared schedules', 'replaced jobs', 'pass over held runs') and not starts_with(scope, 'running job of '));
+  scope not in ('committed checkpoints', 'former names', 'declared schedules', 'replaced jobs', 'pass over held runs')
+  and not starts_with(scope, 'running job of '));
 alter table rota.run add constraint upgrade_this_client check (
   not (errors -> 0 ? 'backfill' or errors -> -1 @> '{"type": "Paused", "interruption": true}')
   and (paused_by is null or starts_with(limits, '["",')));
@@ -621,6 +626,20 @@ revoke execute on function rota.keep_backfill from public;
 
 create trigger keep_backfill after delete on rota.dead for each row
 when (old.backfill is not null) execute function rota.keep_backfill();
+
+-- Only older clients free a key with this time. They would not see its runner, and start the new job beside it.
+create function rota.keep_runner() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if exists (select from rota.key_runner k join rota.run r on r.job_id = k.job_id where k.scope = new.scope and k.key = new.key) then
+    raise exception using errcode = 'check_violation', message = 'this client is too old to replace a job whose key has a running one: upgrade it';
+  end if;
+  return null;
+end $$;
+
+revoke execute on function rota.keep_runner from public;
+
+create trigger keep_runner after update of until on rota.key for each row
+when (new.until = '-infinity') execute function rota.keep_runner();
 
 
 -- FIRST ROWS

@@ -181,8 +181,8 @@ left join rota.job j on j.name = i.name
 """
 
 _OF_KEY = "where scope = %s and key = %s"
-LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > '-infinity' for update"
-FREE_KEY = f"update rota.key set until = '-infinity' {_OF_KEY}"
+LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > 'epoch' for update"
+FREE_KEY = f"update rota.key set until = 'epoch' {_OF_KEY}"
 IS_THERE = """
 select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s)
   or exists (select from rota.dead where job_id = %(id)s)

@@ -90,7 +90,8 @@ update rota.member set state = 'dead', ended_at = clock_timestamp(), wakes_at = 
 
 alter table rota.member add constraint upgrade_this_member check (state <> 'live' or version !~ '^0[.][0-3][.]');
 alter table rota.key add constraint upgrade_this_client check (
-  scope not in ('former names', 'declared schedules', 'replaced jobs', 'pass over held runs') and not starts_with(scope, 'running job of '));
+  scope not in ('committed checkpoints', 'former names', 'declared schedules', 'replaced jobs', 'pass over held runs')
+  and not starts_with(scope, 'running job of '));
 alter table rota.run add constraint upgrade_this_client check (
   not (errors -> 0 ? 'backfill' or errors -> -1 @> '{"type": "Paused", "interruption": true}')
   and (paused_by is null or starts_with(limits, '["",')));
@@ -108,3 +109,17 @@ revoke execute on function rota.keep_backfill from public;
 
 create trigger keep_backfill after delete on rota.dead for each row
 when (old.backfill is not null) execute function rota.keep_backfill();
+
+-- Only older clients free a key with this time. They would not see its runner, and start the new job beside it.
+create function rota.keep_runner() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if exists (select from rota.key_runner k join rota.run r on r.job_id = k.job_id where k.scope = new.scope and k.key = new.key) then
+    raise exception using errcode = 'check_violation', message = 'this client is too old to replace a job whose key has a running one: upgrade it';
+  end if;
+  return null;
+end $$;
+
+revoke execute on function rota.keep_runner from public;
+
+create trigger keep_runner after update of until on rota.key for each row
+when (new.until = '-infinity') execute function rota.keep_runner();
