@@ -4,11 +4,12 @@ import json
 import sys
 from contextlib import suppress
 
-from rota import App, Client, Limit, RotaError, after, every
+from rota import App, Client, Limit, RotaError, __version__, after, every
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import PauseLimit
 from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.sched.store.values import NewMember
 from rota.workers.simulated import SimulatedWorker
 
 app = App("kept")
@@ -80,7 +81,7 @@ def refused(client):
     """The requests that would store a fact in its former place, and have succeeded."""
     (paused,) = client.runs(handler="limited")
     requests = {
-        "join": lambda: SimulatedScheduler(client),
+        "join": lambda: client.run(client.store.join(NewMember("worker", "host", 1, __version__))),
         "apply": lambda: client.apply(app),
         "cancel a name": lambda: client.cancel("ended"),
         "backfill": lambda: client.backfill("ended", SECOND, SECOND, unknown=True),

@@ -168,7 +168,7 @@ SEEDED = {
     "paused": ("update rota.queue set paused = true, paused_by = 'ann'", "update rota.queue set paused = false"),
     "paused jobs": ("update rota.job set paused = true", "update rota.job set paused = false"),
     "members": (
-        "update rota.member set version = '0.0.1' where kind = 'worker'",
+        "update rota.member set version = '99.0.1' where kind = 'worker'",
         "update rota.member set version = (select max(version) from rota.member)",
     ),
     "silent": (SILENT, "delete from rota.member where id = 999"),

@@ -136,7 +136,8 @@ def test_runs_that_limits_hold(empty, client):
 
 
 def test_ticks_that_were_skipped_and_runs_that_were_late(empty, client):
-    client.submit(call("noop"), cron("0 * * * *", misfire="skip"), name="missed")
+    minute = (datetime.now(UTC).minute + 30) % 60  # a tick of this minute would still be on time
+    client.submit(call("noop"), cron(f"{minute} * * * *", misfire="skip"), name="missed")
     late = client.submit(call("noop")).id
     empty.db.execute(HOUR_AGO)
     skips = client.submit(call("sleep", seconds=300), every("1s", overlap="skip"), name="skips").id

@@ -15,7 +15,6 @@ from rota.sched.gateway import old_queue
 from rota.sched.gateway.old_queue import OldQueue
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
-from rota.sched.store.values import NewMember
 
 from tests import trust
 from tests.integration.conftest import fleet_on
@@ -171,7 +170,8 @@ async def test_commands_that_may_be_copies_are_parked(store_url, broker_url, vho
     """Version 0.2.0 may have carried them out, and someone may have cancelled the schedule since."""
     house.run(house.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
     if trace == "member":
-        house.run(house.store.join(NewMember("scheduler", "host", 1, "0.2.0.dev0")))
+        house.run(house.store.leave(house.join()))
+        house.sql("update rota.member set version = '0.2.0.dev0'")
     if trace in {"job", "ended job"}:
         house.submit(job := house.job(submitter=vhost.user))
         if trace == "ended job":

@@ -40,6 +40,11 @@ class Released(SqlStore):
         return "2"
 
 
+class Unswept(House):
+    def sweep(self):
+        """An older schema lacks columns that a sweep reads."""
+
+
 def execute(store, *statements):
     with store._engine.begin() as connection:
         for statement in statements:
@@ -48,7 +53,7 @@ def execute(store, *statements):
 
 @contextmanager
 def opened(url, kind=SqlStore):
-    with closing(SqlTestbed(url, kind)) as bed, closing(House(bed)) as house:
+    with closing(SqlTestbed(url, kind)) as bed, closing((House if kind is SqlStore else Unswept)(bed)) as house:
         yield house
 
 

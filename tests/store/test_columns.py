@@ -18,8 +18,8 @@ from rota.sched.timing.schedule import after, every
 from tests.store.stores import on_every_store
 
 REMEDY = "add the column to INHERITED in sched/model/job.py, and to every table: docs/contributing/changes.md"
-NOT_COPIED = {"scheduled_for", "part", "missed"}
-"""Jobs and runs both have these columns, but a claim computes them for each run."""
+NOT_COPIED = {"scheduled_for", "part", "missed", "paused_by", "paused_reason", "paused_at"}
+"""Jobs and runs both have these columns, but each run has values of its own."""
 
 
 def test_the_tables_of_postgres_have_the_listed_columns(store_url):

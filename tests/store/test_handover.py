@@ -247,4 +247,4 @@ async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, p
     link = place.store.async_link("test")
     await place.store.keep_house(link, 1e6, no_queues)
     await link.close()
-    assert (worker.states([ctx]), place.sql("select count(*) from rota.progress")) == (["succeeded"], [0])
+    assert (worker.states([ctx]), place.sql("select count(*) from rota.run_progress")) == (["succeeded"], [0])

@@ -22,7 +22,7 @@ from tests.store.sql import (  # noqa: F401
     test_the_printed_schema_is_a_working_store,
 )
 from tests.store.sql_migrations import *  # noqa: F403
-from tests.store.sql_migrations import Released, rows
+from tests.store.sql_migrations import execute, rows
 
 pytestmark = pytest.mark.slow
 
@@ -91,12 +91,13 @@ import sys
 from rota.sched.store.sql.store import SqlStore
 print(SqlStore({new_url()!r}).migrate(), "alembic" in sys.modules)
 """
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "2 False\n"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "3 False\n"
 
 
 def test_a_database_that_alembic_does_not_know_is_migrated(new_url):
-    store = Released(new_url())
+    store = SqlStore(new_url())
     store.migrate()
+    execute(store, "update rota_migration set version_num = '0002'", "drop table rota_need")
     store._engine.dialect.name = "unheard_of"
     SqlStore.migrate(store)
-    assert rows(store)["rota_migration"] == [(migrate.LATEST,)]
+    assert (rows(store)["rota_migration"], rows(store)["rota_need"]) == ([(migrate.LATEST,)], [])

@@ -470,7 +470,7 @@ async def test_only_a_committed_checkpoint_survives_a_redrive_and_none_survives_
         await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
         await link.close()
         return place.sql(
-            f"select count(*) from {'rota.checkpoint' if place.engine.name == 'postgresql' else 'rota_checkpoint'}"
+            f"select count(*) from {'rota.run_checkpoint' if place.engine.name == 'postgresql' else 'rota_run_checkpoint'}"
         )[0]
 
     (ctx,), house = worker.begin(), worker.house

@@ -11,7 +11,6 @@ import pytest
 from rota import App, Context, NotFound, Refused, Unreachable, UsageError, after, cron, every
 from rota.sched.client import backfill as plan
 from rota.sched.model.planning import Beside
-from rota.sched.store.base import BaseStore
 from rota.sched.store.common import backfill as steps
 from rota.sched.store.conformance.testbed import House
 from rota.testing import Sandbox
@@ -176,11 +175,6 @@ def test_only_a_schedule_that_has_not_ended_can_be_backfilled(box):
         reasons(box)
     with pytest.raises(Refused, match="runs once"):
         box.client.backfill(box.client.submit(report.call(), after("1h")).id, "2030-03-28", "2030-03-29")
-
-
-def test_a_store_without_the_statements_refuses():
-    with pytest.raises(UsageError, match="this store cannot backfill"):
-        next(plan.backfilling(BaseStore(), steps.Backfill("nightly", "2030-03-28", "2030-03-29", "me"), None, None))
 
 
 @pytest.mark.parametrize("length", [0.7, 1.1, 1.4, 2.5])

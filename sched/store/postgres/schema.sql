@@ -99,8 +99,8 @@ create table rota.run (
   losses smallint not null default 0,       -- workers lost since the claim or redrive
   errors jsonb,                             -- an array, one entry for each failed or interrupted attempt
   retry_at timestamptz,
-  checkpoint jsonb,                         -- the latest one of its attempts; without one, the table `checkpoint` counts
-  progress jsonb,                           -- unused, but older clients select it; see the table `progress`
+  checkpoint jsonb,                         -- the latest one of its attempts; without one, the table `run_checkpoint` counts
+  progress jsonb,                           -- unused, but older clients select it; see the table `run_progress`
   -- What users did to it.
   cancel_requested boolean not null default false,
   cancel_reason text,                       -- who cancelled it, and why
@@ -190,7 +190,7 @@ create table rota.dead (
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index dead_queue on rota.dead (queue, died_at);
 
-create table rota.checkpoint (              -- the latest checkpoint that a block has committed for a tick; it outlasts a death
+create table rota.run_checkpoint (          -- the latest checkpoint that a block has committed for a tick; it outlasts a death
   job_id uuid not null,
   scheduled_for timestamptz not null,
   value jsonb not null,
@@ -199,7 +199,7 @@ create table rota.checkpoint (              -- the latest checkpoint that a bloc
 
 -- The latest report of an attempt, until housekeeping finds that it has ended.
 -- An update of `run` would make the handler's REPEATABLE READ transaction fail.
-create table rota.progress (
+create table rota.run_progress (
   fence bigint primary key,
   job_id uuid not null,
   report jsonb not null
@@ -224,12 +224,12 @@ create table rota.former_name (             -- the names of schedules that have 
   until timestamptz not null
 );
 
-create table rota.applied (                 -- what `rota apply` remembers of a declared schedule, also after it has ended
+create table rota.applied_schedule (        -- what `rota apply` remembers of a declared schedule, also after it has ended
   name text primary key,
   memories jsonb not null                   -- by app: the latest job, its request, the runs that it has made, and its pause
 );
 
-create table rota.replaced (                -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
+create table rota.replaced_job (            -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
   job_id uuid primary key,                  -- it gets no further attempt
   replacement uuid not null
 );

@@ -13,15 +13,15 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.run import Run
 
-_c, _r = t.checkpoint.c, t.run.c
+_c, _r = t.run_checkpoint.c, t.run.c
 
 
 def keep(key: RunKey, text: str) -> Steps[bool]:
     """Stores the checkpoint of a locked run. Returns whether it differs from the one before."""
     if rows := (yield Query(sa.select(_c.value).where(*_of(key)))):
-        yield Query(sa.update(t.checkpoint).where(*_of(key)).values(value=text))
+        yield Query(sa.update(t.run_checkpoint).where(*_of(key)).values(value=text))
     else:
-        yield Query(sa.insert(t.checkpoint), [{**key._asdict(), "value": text}])
+        yield Query(sa.insert(t.run_checkpoint), [{**key._asdict(), "value": text}])
     return not rows or rows[0][0] != text
 
 
@@ -38,7 +38,7 @@ def forget() -> Steps[None]:
     run = sa.exists().where(_r.job_id == _c.job_id, _r.scheduled_for == _c.scheduled_for)
     gap = sa.exists().where(t.job.c.id == _c.job_id) & ~run.where(_r.state == "succeeded")
     for key in (yield Query(sa.select(_c.job_id, _c.scheduled_for).where(~run.where(LIVE_OR_DEAD), ~gap))):
-        yield Query(sa.delete(t.checkpoint).where(*_of(key)))
+        yield Query(sa.delete(t.run_checkpoint).where(*_of(key)))
 
 
 def _of(key: tuple[str, str]) -> tuple[sa.ColumnElement[bool], ...]:

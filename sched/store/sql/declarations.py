@@ -21,13 +21,13 @@ class DeclaredSchedules(Base):
         yield from self.lock_turns()
 
     def declarations(self, names: Sequence[str]) -> Steps[dict[str, str]]:
-        return _read(t.applied.c.memories, t.applied_id, names)
+        return _read(t.applied_schedule.c.memories, t.applied_id, names)
 
     def write_declarations(self, texts: Mapping[str, str]) -> Steps[None]:
         by_id = {t.applied_id(name): text for name, text in texts.items()}
         for ids in portions(by_id):
-            yield Query(Delete(t.applied).where(t.applied.c.id.in_(ids)))
-        yield Query(sa.insert(t.applied), [{"id": id_, "memories": text} for id_, text in by_id.items()])
+            yield Query(Delete(t.applied_schedule).where(t.applied_schedule.c.id.in_(ids)))
+        yield Query(sa.insert(t.applied_schedule), [{"id": id_, "memories": text} for id_, text in by_id.items()])
 
     def former_jobs(self, names: Sequence[str]) -> Steps[dict[str, str]]:
         return _read(t.former_name.c.job_id, t.former_id, names)

@@ -71,7 +71,7 @@ class LatestKeys:
         return self.store.jobs_between(span)
 
     def note_replaced(self, job_id: str, replacement: str) -> Steps[None]:
-        yield from insert_missing(t.replaced, [{"job_id": job_id}])
+        yield from insert_missing(t.replaced_job, [{"job_id": job_id}])
         yield from self.store.note_replaced(job_id, replacement)
 
     def note_runner(self, job: NewJob, runner: str) -> Steps[None]:

@@ -66,7 +66,7 @@ class Housekeeping(Base):
             yield from self.forget(gone)
         yield from _forget_keys(now)
         yield from checkpoints.forget()
-        for table in (t.replaced, t.key_runner):
+        for table in (t.replaced_job, t.key_runner):
             yield from _forget_with_jobs(table)
         yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
         yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))

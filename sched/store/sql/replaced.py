@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rota.sched.model.run import Run
 
 LIVE_OR_DEAD = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
-_MARKS = sa.select(t.replaced).where(t.replaced.c.job_id.in_(sa.bindparam("ids", expanding=True)))
+_MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(sa.bindparam("ids", expanding=True)))
 
 
 def replacements(jobs: Iterable[str]) -> Steps[dict[str, str]]:

@@ -160,7 +160,7 @@ class Submits(Base):
 
     @staticmethod
     def note_replaced(job_id: str, replacement: str) -> Steps[None]:
-        return _put(t.replaced, job_id, replacement)
+        return _put(t.replaced_job, job_id, replacement)
 
     @staticmethod
     def free_key(job: NewJob) -> Steps[None]:

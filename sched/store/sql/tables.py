@@ -155,10 +155,10 @@ key = _table(
     ),
 )
 """Idempotency keys, under the id that `key_id` returns. The check refuses the other facts that older clients would store here."""
-checkpoint = _table("checkpoint", "job_id scheduled_for", "value")
+run_checkpoint = _table("run_checkpoint", "job_id scheduled_for", "value")
 former_name = _table("former_name", "id", "job_id until")
-applied = _table("applied", "id", "memories")
-replaced = _table("replaced", "job_id", "replacement")
+applied_schedule = _table("applied_schedule", "id", "memories")
+replaced_job = _table("replaced_job", "job_id", "replacement")
 key_runner = _table("key_runner", "id", "job_id")
 regating = _table("regating", "name", "again", "after_job after_tick")
 """`sched/store/postgres/schema.sql` explains these six. Each `id` is a hash, which one of the functions above returns."""

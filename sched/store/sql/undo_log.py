@@ -22,7 +22,18 @@ T = TypeVar("T")
 @transaction()
 def install() -> Steps[None]:
     yield Query(sa.text("create table rota_undo (statement text)"))
-    for table in (t.job, t.run, t.key, t.replaced, t.key_runner, t.former_name, t.applied, t.need, t.expected, t.event):
+    for table in (
+        t.job,
+        t.run,
+        t.key,
+        t.replaced_job,
+        t.key_runner,
+        t.former_name,
+        t.applied_schedule,
+        t.need,
+        t.expected,
+        t.event,
+    ):
         names = [f'"{column.name}"' for column in table.columns]
         row = " || ', ' || ".join(f"quote(old.{name})" for name in names)
         same = " || ' and ' || ".join(

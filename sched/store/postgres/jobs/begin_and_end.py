@@ -58,11 +58,11 @@ the instant between that check and the write does hold up the batch, at most unt
 """
 
 _COMMITTED = (
-    "select c.value::text from rota.checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"
+    "select c.value::text from rota.run_checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"
 )
 COPY_CHECKPOINT = f"""
 with x as (
-  insert into rota.checkpoint as c (job_id, scheduled_for, value) values (%s, %s, %s::jsonb)
+  insert into rota.run_checkpoint as c (job_id, scheduled_for, value) values (%s, %s, %s::jsonb)
   on conflict (job_id, scheduled_for) do update set value = excluded.value where c.value <> excluded.value
   returning job_id as id, scheduled_for as tick
 )
@@ -212,7 +212,7 @@ _REPORTS = """unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigi
 REPORT = f"""
 with valid as (select x.* from {_REPORTS} join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running'),
 kept as (
-  insert into rota.progress (fence, job_id, report)
+  insert into rota.run_progress (fence, job_id, report)
   select distinct on (xfence) xfence, id, value || jsonb_build_object('at', {tick("clock_timestamp()")}) from valid
   on conflict (fence) do update set report = excluded.report
 )

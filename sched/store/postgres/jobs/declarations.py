@@ -11,9 +11,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 LOCK = "select from pg_advisory_xact_lock(hashtext('rota'), hashtext('declared schedules'))"
-READ = "select name, memories::text from rota.applied where name = any(%s::text[])"
+READ = "select name, memories::text from rota.applied_schedule where name = any(%s::text[])"
 WRITE = """
-insert into rota.applied (name, memories) select * from unnest(%s::text[], %s::jsonb[]) order by 1
+insert into rota.applied_schedule (name, memories) select * from unnest(%s::text[], %s::jsonb[]) order by 1
 on conflict (name) do update set memories = excluded.memories
 """
 FORMER_JOBS = "select name, job_id::text from rota.former_name where name = any(%s::text[])"

@@ -13,7 +13,7 @@ from rota.sched.store.transaction import Query, Steps
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-IS_REPLACED = "(select true from rota.replaced k where k.job_id = r.job_id) is not null"
+IS_REPLACED = "(select true from rota.replaced_job k where k.job_id = r.job_id) is not null"
 """SQL that is true if the job of run `r` is replaced. With `exists`, the planner could read all rows into a hash table."""
 
 _WHY = Cancel(*replacing("{}")).why
@@ -21,7 +21,7 @@ _WHY = Cancel(*replacing("{}")).why
 DROP = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, k.replacement::text
-  from unnest(%(ids)s::uuid[]) j(id) join rota.replaced k on k.job_id = j.id
+  from unnest(%(ids)s::uuid[]) j(id) join rota.replaced_job k on k.job_id = j.id
   join rota.run r on r.job_id >= j.id and r.job_id <= j.id
   where r.{PENDING} for update of r skip locked
 ),

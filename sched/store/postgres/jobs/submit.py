@@ -188,7 +188,7 @@ select exists (select from rota.job where id = %(id)s) or exists (select from ro
   or exists (select from rota.dead where job_id = %(id)s)
 """
 NOTE_REPLACED = """
-insert into rota.replaced (job_id, replacement) values (%s, %s) on conflict (job_id) do update set replacement = excluded.replacement
+insert into rota.replaced_job (job_id, replacement) values (%s, %s) on conflict (job_id) do update set replacement = excluded.replacement
 """
 NOTE_RUNNER = """
 insert into rota.key_runner (scope, key, job_id) values (%s, %s, %s) on conflict (scope, key) do update set job_id = excluded.job_id

@@ -94,7 +94,7 @@ _EXPRESSIONS = {
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
     "limits": "limits::jsonb",
-    "progress": "(select report from rota.progress p where p.fence = x.fence)",
+    "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
     "late_result": f"""case when (result = '{NO_RESULT}' or goes_on) and {RESULT_MAY_COME} then 'pending'
         when result = '{NO_RESULT}' then 'lost' end""",
     "redrives": "case jsonb_typeof(lineage) when 'array' then jsonb_array_length(lineage) else 0 end",

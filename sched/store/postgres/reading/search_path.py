@@ -9,7 +9,10 @@ from __future__ import annotations
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.views import Check
 
-TABLES = r"job|run|history(_\d{8}|_rest)?|dead|key|queue|limits|access|expected|handler|served|member|duty|store|migration|event|need"
+TABLES = (
+    r"job|run|history(_\d{8}|_rest)?|dead|key|queue|limits|access|expected|handler|served|member|duty|store|migration|event|need"
+    "|run_checkpoint|run_progress|former_name|applied_schedule|replaced_job|key_runner|regating"
+)
 """A pattern for the names of Rota's own tables."""
 
 # This session, or else a role named rota that nobody has given a path of its own.

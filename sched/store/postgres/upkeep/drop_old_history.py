@@ -46,15 +46,15 @@ select 1 from old
 _SAME_TICK = "job_id = k.job_id and scheduled_for = k.scheduled_for"
 # A schedule may backfill a tick that has not succeeded. Older successes would take long to find, and only leave a row behind.
 FORGET_CHECKPOINTS = f"""
-delete from rota.checkpoint k
+delete from rota.run_checkpoint k
 where not exists (select from rota.run where {_SAME_TICK}) and not exists (select from rota.dead where {_SAME_TICK})
   and (not exists (select from rota.job j where j.id = k.job_id)
     or exists (select from rota.history where {_SAME_TICK} and outcome = 'succeeded' and ended_at > now() - interval '1 hour'))
 """
-FORGET_PROGRESS = "delete from rota.progress k where not exists (select from rota.run r where r.job_id = k.job_id and r.fence = k.fence)"
+FORGET_PROGRESS = "delete from rota.run_progress k where not exists (select from rota.run r where r.job_id = k.job_id and r.fence = k.fence)"
 FORGET_WITH_JOBS = [
     f"delete from rota.{table} where ctid = any(array(select ctid from rota.{table} k where {old}not {_NEEDED} for update skip locked))"
-    for table, old in (("replaced", ""), ("key_runner", ""), ("former_name", "until < clock_timestamp() and "))
+    for table, old in (("replaced_job", ""), ("key_runner", ""), ("former_name", "until < clock_timestamp() and "))
 ]
 
 STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"

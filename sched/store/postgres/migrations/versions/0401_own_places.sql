@@ -1,4 +1,4 @@
-create table rota.checkpoint (              -- the latest checkpoint that a block has committed for a tick; it outlasts a death
+create table rota.run_checkpoint (          -- the latest checkpoint that a block has committed for a tick; it outlasts a death
   job_id uuid not null,
   scheduled_for timestamptz not null,
   value jsonb not null,
@@ -6,7 +6,7 @@ create table rota.checkpoint (              -- the latest checkpoint that a bloc
 );
 
 -- The latest report of each running attempt. An update of `run` would make the handler's REPEATABLE READ transaction fail.
-create table rota.progress (
+create table rota.run_progress (
   fence bigint primary key,
   job_id uuid not null,
   report jsonb not null
@@ -18,12 +18,12 @@ create table rota.former_name (             -- the names of schedules that have 
   until timestamptz not null
 );
 
-create table rota.applied (                 -- what `rota apply` remembers of a declared schedule, also after it has ended
+create table rota.applied_schedule (        -- what `rota apply` remembers of a declared schedule, also after it has ended
   name text primary key,
   memories jsonb not null                   -- by app: the latest job, its request, the runs that it has made, and its pause
 );
 
-create table rota.replaced (                -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
+create table rota.replaced_job (            -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
   job_id uuid primary key,                  -- it gets no further attempt
   replacement uuid not null
 );
@@ -51,7 +51,7 @@ begin
     select a.privilege_type, case a.grantee when 0 then 'public' else a.grantee::regrole::text end as grantee
     from pg_class c, aclexplode(c.relacl) a where c.oid = 'rota.key'::regclass and a.grantee <> c.relowner
   loop
-    execute 'grant ' || given.privilege_type || ' on rota.checkpoint, rota.progress, rota.former_name, rota.applied, rota.replaced,'
+    execute 'grant ' || given.privilege_type || ' on rota.run_checkpoint, rota.run_progress, rota.former_name, rota.applied_schedule, rota.replaced_job,'
       || ' rota.key_runner, rota.regating to ' || given.grantee;
   end loop;
 end $$;
@@ -62,12 +62,12 @@ with moved as (
   returning *
 ),
 checkpoints as (
-  insert into rota.checkpoint select job_id, split_part(key, '@', 2)::timestamptz, request::jsonb from moved
+  insert into rota.run_checkpoint select job_id, split_part(key, '@', 2)::timestamptz, request::jsonb from moved
   where scope = 'committed checkpoints'
 ),
 names as (insert into rota.former_name select key, job_id, until from moved where scope = 'former names'),
-memories as (insert into rota.applied select key, request::jsonb from moved where scope = 'declared schedules'),
-replacements as (insert into rota.replaced select job_id, request::uuid from moved where scope = 'replaced jobs'),
+memories as (insert into rota.applied_schedule select key, request::jsonb from moved where scope = 'declared schedules'),
+replacements as (insert into rota.replaced_job select job_id, request::uuid from moved where scope = 'replaced jobs'),
 runners as (insert into rota.key_runner select substr(scope, 16), key, job_id from moved where starts_with(scope, 'running job of '))
 insert into rota.regating (again) select true from moved where scope = 'pass over held runs';
 

@@ -25,10 +25,10 @@ _OPTIONS: dict[str, Any] = {
 }
 _ID, _TIME, _JSON = sa.String(36), sa.String(27), sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TABLES: dict[str, list[tuple[str, Any, str]]] = {
-    "checkpoint": [("job_id", _ID, "key"), ("scheduled_for", _TIME, "key"), ("value", _JSON, "required")],
+    "run_checkpoint": [("job_id", _ID, "key"), ("scheduled_for", _TIME, "key"), ("value", _JSON, "required")],
     "former_name": [("id", _ID, "key"), ("job_id", _ID, "required"), ("until", _TIME, "required")],
-    "applied": [("id", _ID, "key"), ("memories", _JSON, "required")],
-    "replaced": [("job_id", _ID, "key"), ("replacement", _ID, "required")],
+    "applied_schedule": [("id", _ID, "key"), ("memories", _JSON, "required")],
+    "replaced_job": [("job_id", _ID, "key"), ("replacement", _ID, "required")],
     "key_runner": [("id", _ID, "key"), ("job_id", _ID, "required")],
     "regating": [
         ("name", sa.String(110), "key"),
@@ -48,9 +48,9 @@ _CHECKPOINT = "until = '9999-12-30T00:00:00.000000Z'"
 _NO_JOB = "'00000000-0000-0000-0000-000000000000'"
 # An id is a hash, so a former name looks like the runner of a key. The copy in the wrong table is never looked up.
 _FROM_KEYS = {
-    "checkpoint": ("job_id, substr(request, 1, 27), substr(request, 28)", f"{_CHECKPOINT} and job_id <> ''"),
-    "applied": ("id, request", f"job_id = {_NO_JOB}"),
-    "replaced": ("job_id, request", "length(request) = 36 and until < '9999'"),
+    "run_checkpoint": ("job_id, substr(request, 1, 27), substr(request, 28)", f"{_CHECKPOINT} and job_id <> ''"),
+    "applied_schedule": ("id, request", f"job_id = {_NO_JOB}"),
+    "replaced_job": ("job_id, request", "length(request) = 36 and until < '9999'"),
     "former_name": ("id, job_id, until", "request = '' and job_id <> ''"),
     "key_runner": ("id, job_id", "request = '' and job_id <> ''"),
     "regating": ("'pass', true, null, null", "job_id = '' and until > '9999'"),
@@ -79,14 +79,14 @@ def _add_places() -> None:
         )
         sa.Table(f"rota_{name}", metadata, *columns, **_OPTIONS).create(connection, checkfirst=True)
     for name, more in _COLUMNS.items():
-        for each in sorted(more.keys() - _columns_of(name)):
+        for each in sorted(more.keys() - _columns_of(name).keys()):
             op.add_column(f"rota_{name}", sa.Column(each, more[each]))
     if "goes_on" not in _columns_of("run"):
         op.add_column("rota_run", sa.Column("goes_on", sa.Boolean(), nullable=False, server_default=sa.false()))
 
 
-def _columns_of(table: str) -> set[str]:
-    return {column["name"] for column in sa.inspect(op.get_bind()).get_columns(f"rota_{table}")}
+def _columns_of(table: str) -> dict[str, Any]:
+    return {column["name"]: column for column in sa.inspect(op.get_bind()).get_columns(f"rota_{table}")}
 
 
 def _rewrite(name: str, keys: str, column: str, patterns: list[str], change: Callable[[Any], dict[str, Any]]) -> None:
@@ -117,8 +117,9 @@ def _split(column: str, entry: str, own: str) -> Callable[[Any], dict[str, Any]]
 
 
 def _refuse_older_programs() -> None:
-    with op.batch_alter_table("rota_run") as table:
-        table.alter_column("goes_on", server_default=None, existing_type=sa.Boolean(), existing_nullable=False)
+    if _columns_of("run")["goes_on"]["default"] is not None:
+        with op.batch_alter_table("rota_run") as table:
+            table.alter_column("goes_on", server_default=None, existing_type=sa.Boolean(), existing_nullable=False)
     for name, who, check in (("key", "client", _IS_KEY), ("member", "member", _IS_NEW)):
         if not sa.inspect(op.get_bind()).get_check_constraints(f"rota_{name}"):
             with op.batch_alter_table(f"rota_{name}", table_kwargs={"sqlite_autoincrement": name == "member"}) as table:
