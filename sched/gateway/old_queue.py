@@ -71,9 +71,7 @@ class OldIngest(Ingest):
         a later resume, and a copy of a submit would bring back a cancelled schedule.
         """
         status = await self.patiently(self._store.status(), delivery)
-        if any(member["version"].startswith("0.2.") for member in status.members):
-            return True
-        starts = [member["started_at"] for member in status.members if not member["version"].startswith("0.1.")]
+        starts = [member["started_at"] for member in status.members]
         before = Filter(until=datetime.fromisoformat(min([status.now, *starts])) - JOINING, limit=1000)
         for kind in ("job", "history"):
             page = await self.patiently(self._store.find(kind, before), delivery)

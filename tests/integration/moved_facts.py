@@ -107,7 +107,7 @@ def everything(client):
     return [list(rows) for rows in (client.jobs(), client.runs(), client.dead(), client.runs(history=True))]
 
 
-def check(client, ids):
+def check(client, ids, until):
     assert client.get("former").id == ids["former"]
     assert client.run(client.store.trends("handlers", 3600))[1] == [{"app": "kept", "handlers": "packed"}]
     client.apply(app)
@@ -131,8 +131,9 @@ def check(client, ids):
     client.submit(limited.call("beyond the limit"))
     members = Members(client)
     members.scheduler.sweep()
-    runs = members.begin() | members.begin()
-    assert runs.keys() == {"dead", "waiting", "paused", "third"}
+    runs = {}
+    until(lambda: runs.update(members.begin()) or len(runs) >= 4, "the runs")
+    assert runs.keys() == {"dead", "waiting", "paused", "third"}, runs.keys()
     assert json.loads(runs["dead"].checkpoint) == {"page": "Łódź"}
     assert client.get(ids["replaced"]).state == "cancelled"
 

@@ -54,11 +54,13 @@ PAUSED_JOBS = {
     "start is text": schedule('{"every": 60, "start": "yesterday"}'),
     "zone_data is invalid": {**schedule('{"cron": "* * * * *", "tz": "Europe/Paris"}'), "zone_data": "'0 x'"},
 }
-GOOD_JOBS = {
+DEFERRED_JOBS = {
     "timeout is text": {"policy": """'{"timeout": "long"}'"""},
     "retry is 3000 deep": {"policy": f"""('{{"retry": ' || {DEEP} || '}}')::jsonb"""},
     "expect is text": {**schedule('{"every": 3600}'), "policy": """'{"expect": "soon"}'"""},
     "expect is infinite": {**schedule('{"every": 3600}'), "policy": """'{"expect": 1e400}'"""},
+}
+GOOD_JOBS = {
     "tenant is long": {"tenant": "repeat('x', 100000)"},
     "name is long": {"name": "repeat('x', 5000)"},
     "missed is the minimum": {**schedule('{"every": 3600}'), "missed": "-2147483648"},
@@ -108,8 +110,8 @@ IGNORED_JOBS = {
 }
 QUEUES = ["'bad queue'", "''", "repeat('q', 300)", "'\u00fc'", "'amq.#'"]
 
+DEFERRED_RUNS = {"policy is a number": {"policy": "'5'"}}
 GOOD_RUNS = {
-    "policy is a number": {"policy": "'5'"},
     "dispatch is negative": {"dispatch": "-1"},
     "worker never existed": {"state": "'running'", "owner": "-1", "fence": "1", "ready_at": "null"},
     "scheduler never existed": {"scheduler": "-1", "ready_at": "null"},
@@ -137,11 +139,12 @@ ENDS = {
     "job": {
         "paused": PAUSED_JOBS,
         "succeeded": GOOD_JOBS,
+        "retrying": DEFERRED_JOBS,
         "dead": DEAD_JOBS,
         "unknown": UNKNOWN_JOBS,
         "ignored": IGNORED_JOBS,
     },
-    "run": {"succeeded": GOOD_RUNS, "dead": DEAD_RUNS},
+    "run": {"succeeded": GOOD_RUNS, "retrying": DEFERRED_RUNS, "dead": DEAD_RUNS},
 }
 PAST = {
     "errors are a number": {"errors": "'5'"},

@@ -169,7 +169,7 @@ SEEDED = {
     "paused jobs": ("update rota.job set paused = true", "update rota.job set paused = false"),
     "members": (
         "update rota.member set version = '99.0.1' where kind = 'worker'",
-        "update rota.member set version = (select max(version) from rota.member)",
+        "update rota.member set version = (select min(version) from rota.member)",
     ),
     "silent": (SILENT, "delete from rota.member where id = 999"),
     "handlers": (CLASH, "delete from rota.handler where app = 'other'; delete from rota.served where app = 'other'"),

@@ -165,14 +165,11 @@ async def test_a_refused_old_command_is_parked_and_can_be_replayed(store_url, br
     assert (jobs(client), vhost.messages(COMMAND_QUEUE)) == (0, 1)
 
 
-@pytest.mark.parametrize("trace", [None, "member", "job", "ended job"])
+@pytest.mark.parametrize("trace", [None, "job", "ended job"])
 async def test_commands_that_may_be_copies_are_parked(store_url, broker_url, vhost, house, trace):
     """Version 0.2.0 may have carried them out, and someone may have cancelled the schedule since."""
     house.run(house.store.announce([HandlerRow("send", "shop", "mail", {})], ["mail"]))
-    if trace == "member":
-        house.run(house.store.leave(house.join()))
-        house.sql("update rota.member set version = '0.2.0.dev0'")
-    if trace in {"job", "ended job"}:
+    if trace:
         house.submit(job := house.job(submitter=vhost.user))
         if trace == "ended job":
             house.cancel(job.id)

@@ -17,6 +17,7 @@ from tests import forks, previous, trust
 from tests.conftest import BOUND, ROOT, create_roles, grant_rights
 from tests.integration import moved_facts
 from tests.integration.conftest import ROTA, fleet_on
+from tests.waiting import until
 
 pytestmark = pytest.mark.empty_vhost
 
@@ -163,7 +164,7 @@ def test_each_fact_moves_to_its_own_place_and_old_programs_can_store_none_in_the
         assert old("refused") == []
         assert moved_facts.everything(client) == before
         assert client.get(old("submit")).state == "scheduled"
-        moved_facts.check(client, ids)
+        moved_facts.check(client, ids, until)
 
 
 def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_fleet):

@@ -32,7 +32,15 @@ def test_the_tables_of_postgres_have_the_listed_columns(store_url):
         assert (job.keys() & table.keys()) - NOT_COPIED == set(listed), REMEDY
         assert {(name, kind[name]) for name in listed for kind in (job, table)} <= INHERITED.items()
     assert dead.keys() == {*fragments.DEAD_COLUMNS, "died_at", "reason", "errors"}
-    assert history.keys() == {*re.findall(r"\w+", fragments.PAST), "ended_at", "outcome", "reason", "errors", "result"}
+    assert history.keys() == {
+        *re.findall(r"\w+", fragments.PAST),
+        "ended_at",
+        "outcome",
+        "reason",
+        "errors",
+        "result",
+        "goes_on",
+    }
 
 
 def test_the_tables_of_the_sql_store_have_the_listed_columns():

@@ -15,6 +15,7 @@ from rota.sched.store.sql import migrate
 from rota.sched.store.sql.store import SqlStore
 from rota.sched.store.views import Filter
 
+from tests.store import sql_migrations
 from tests.store.needs import *  # noqa: F403
 from tests.store.sql import (  # noqa: F401
     execute,
@@ -22,7 +23,7 @@ from tests.store.sql import (  # noqa: F401
     test_the_printed_schema_is_a_working_store,
 )
 from tests.store.sql_migrations import *  # noqa: F403
-from tests.store.sql_migrations import execute, rows
+from tests.store.sql_migrations import rows
 
 pytestmark = pytest.mark.slow
 
@@ -97,7 +98,7 @@ print(SqlStore({new_url()!r}).migrate(), "alembic" in sys.modules)
 def test_a_database_that_alembic_does_not_know_is_migrated(new_url):
     store = SqlStore(new_url())
     store.migrate()
-    execute(store, "update rota_migration set version_num = '0002'", "drop table rota_need")
+    sql_migrations.execute(store, "update rota_migration set version_num = '0002'", "drop table rota_need")
     store._engine.dialect.name = "unheard_of"
     SqlStore.migrate(store)
     assert (rows(store)["rota_migration"], rows(store)["rota_need"]) == ([(migrate.LATEST,)], [])
