@@ -201,6 +201,17 @@ class Handlers(TestCase):
         self.sandbox.run_due()
         assert entries() == ["it's :kept"]
 
+    def test_a_savepoint_undoes_its_submits_and_no_pause(self):
+        with transaction.atomic():
+            jobs.note.call("kept").submit()
+            paused = jobs.note.call("paused").submit()
+            savepoint = transaction.savepoint()
+            jobs.note.call("lost").submit()
+            app.client.pause(paused.id)
+            transaction.savepoint_rollback(savepoint)
+        self.sandbox.run_due()
+        assert entries() == ["kept"]
+
     def test_a_write_that_escapes_gets_a_warning(self):
         for alias, remedy in (("default", "django.atomic() in its place"), ("other", "safe to repeat")):
             jobs.escapes.call(alias).submit()

@@ -24,6 +24,7 @@ from rota.contrib.django.clients import InOrmThread
 from rota.contrib.django.handler_transaction import execute, open_transaction
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.context import CURRENT
+from rota.sched.model.edits import Cancel, Update
 from rota.sched.store.sql import undo_log
 from rota.sched.store.user_writes import WriteFailed
 
@@ -58,8 +59,10 @@ class Sandbox(testing.Sandbox):
         else:
             project.add_tasks(app)
         self._database = connections[config.store_alias() or DEFAULT_DB_ALIAS]
-        self._uncommitted: list[tuple[set[str], list[str]]] = []
-        """For each request in Django's open transaction, the savepoints around it, and the statements that undo it."""
+        self._uncommitted: list[list[str]] = []
+        """For each request in Django's open transaction, the statements that undo it."""
+        self._savepoints: dict[str, int] = {}
+        """The number of requests before each savepoint. One from before the sandbox has none."""
         self._patches = ExitStack()
         self._due = False
         """Whether an eager sandbox has jobs that wait for the end of Django's transaction."""
@@ -70,7 +73,8 @@ class Sandbox(testing.Sandbox):
             self._patches.enter_context(mock.patch.object(transaction.Atomic, "__exit__", self._after_blocks()))
         for owner, name, wrapper in (
             (self._store, "submit", self._record),
-            (self._store, "change", self._record),
+            (self._store, "change", self._change),
+            (self._database, "savepoint", self._save),
             (self._store, "execute_writes", self._write),
             (self._database, "savepoint_rollback", self._roll_back),
             (self._database, "rollback", self._roll_back),
@@ -112,13 +116,22 @@ class Sandbox(testing.Sandbox):
         txn = request(*args, **options)
         if connections[self._database.alias] is not self._database or not borrowed.in_transaction(self._database):
             return txn
-        self._uncommitted.append(({*self._database.savepoint_ids}, log := list[str]()))
+        self._uncommitted.append(log := list[str]())
         return undo_log.recorded(txn, log)
+
+    def _change(self, request: Callable[..., Transaction[Any]], target: str, change: object) -> Transaction[Any]:
+        """As in production, other changes do not join Django's transaction."""
+        return self._record(request, target, change) if isinstance(change, Update | Cancel) else request(target, change)
+
+    def _save(self, save: Callable[[], str]) -> str:
+        self._savepoints[name := save()] = len(self._uncommitted)
+        return name
 
     def _roll_back(self, roll_back: Callable[..., None], *savepoint: str) -> None:
         roll_back(*savepoint)
-        undone = [each for inside, log in self._uncommitted if {*savepoint} <= inside for each in log]
-        self._uncommitted = [each for each in self._uncommitted if not {*savepoint} <= each[0]]
+        kept = self._savepoints.get(savepoint[0], 0) if savepoint else 0
+        undone = [each for log in self._uncommitted[kept:] for each in log]
+        del self._uncommitted[kept:]
         if undone:
             ctx = CURRENT.get()
             block = ctx and open_transaction(ctx)
