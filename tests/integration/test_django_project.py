@@ -137,6 +137,10 @@ def test_the_system_check_gives_the_remedy_for_a_setting(tmp_path, setting, reme
     ("change", "warning"),
     [
         ('DATABASES["other"]["ATOMIC_REQUESTS"] = True', "even if 'other' rolls back"),
+        (
+            'DATABASE_ROUTERS = [type("R", (), {"db_for_write": lambda *_: "other"})()]',
+            "a router sends writes to 'other'",
+        ),
         ('DATABASES["default"]["OPTIONS"]["pool"] = {"max_size": 15}', "has 15 connections, but a worker has 16"),
         ('DATABASES["default"] |= {"ATOMIC_REQUESTS": True, "OPTIONS": {"pool": {"min_size": 16}}}', "no issues"),
     ],

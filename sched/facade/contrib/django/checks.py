@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import re
 import sys
+from contextlib import suppress
 from typing import Any
 
 from django.apps import apps
 from django.conf import settings
 from django.core import checks
-from django.db import connections
+from django.db import connections, router
 from django.utils.module_loading import module_has_submodule
 from rota.contrib.django import config
 from rota.sched.base.errors import UsageError
@@ -62,6 +63,14 @@ def check_settings(**_: Any) -> list[Any]:
     ]
 
 
+def _written_through_routers() -> set[str]:
+    found = set()
+    for model in apps.get_models() if settings.DATABASE_ROUTERS else ():
+        with suppress(Exception):  # a router may need a request or an instance
+            found.add(router.db_for_write(model))
+    return found
+
+
 def check_databases(**_: Any) -> list[Any]:
     """Warns of settings in DATABASES with which jobs outlive a rollback, or runs wait for connections."""
     try:
@@ -69,11 +78,12 @@ def check_databases(**_: Any) -> list[Any]:
         concurrency = Settings.from_env({**os.environ, **config.variables(config.values())}).concurrency
     except UsageError:  # `check_settings` reports it
         return []
-    found = []
+    found, routed = [], _written_through_routers()
     for alias, database in connections.settings.items():
-        if database["ATOMIC_REQUESTS"] and store not in {None, alias}:
-            text = f"with ATOMIC_REQUESTS on {alias!r}, a view's jobs commit with {store!r}, and run even if {alias!r} rolls back"
-            hint = f'Submit with transaction.on_commit(call.submit, using="{alias}"), or switch it off for {alias!r}.'
+        if (database["ATOMIC_REQUESTS"] or alias in routed) and store not in {None, alias}:
+            why = "ATOMIC_REQUESTS is on for" if database["ATOMIC_REQUESTS"] else "a router sends writes to"
+            text = f"{why} {alias!r}, but jobs commit with {store!r}, and run even if {alias!r} rolls back"
+            hint = f'Submit with transaction.on_commit(call.submit, using="{alias}"), and add this id to SILENCED_SYSTEM_CHECKS.'
             found.append(checks.Warning(text, hint=hint, id="rota.W003"))
         if pool := database["OPTIONS"].get("pool"):
             options = pool if isinstance(pool, dict) else {}
