@@ -1,4 +1,4 @@
-"""Rota's extras: whether one is installed, and the command that installs it.
+"""Optional parts: Rota's extras with the commands that install them, and the stores and brokers of other packages.
 
 Rota is not on a package index, so its name there may belong to a stranger. The command therefore names the extra's own packages.
 It leaves Rota as it is, whether Rota came from a clone, a git URL or a wheel.

@@ -1,4 +1,4 @@
-"""Reads a job, or one of its ticks. This is a plan (`sched/client/plans.py`).
+"""Reads a job, or one of its ticks.
 
 History has one row for a series of skipped ticks, under the first of them. This finds that row for each of the others, too.
 """

@@ -1,4 +1,4 @@
-"""The values that schedulers, workers and the store exchange about a run, from its dispatch to its end. Pure."""
+"""The values that schedulers, workers and the store exchange about a run, from its dispatch to its result. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs an event loop in which handlers run.
+"""Runs an event loop in which handlers run, and keeps that of a sandbox.
 
 If a task or callback raises SystemExit or KeyboardInterrupt, asyncio stops the whole loop. A handler must not be able to do that.
 """

@@ -1,4 +1,4 @@
-"""Finds the job that a user means: by its id, the beginning of its id, its name or its key. Every store uses this."""
+"""Finds the job that a user means: by its id, the beginning of its id, its name or its key. Also names the jobs of a list."""
 
 from __future__ import annotations
 
