@@ -71,9 +71,6 @@ DOUBT_SECONDS = 120.0
 """The time within which a begin without an answer may still take effect. No statement runs that long."""
 LOCKED_SECONDS = 0.2
 """The pause before the worker sends the end of a locked run again, if no other run ends meanwhile."""
-_BUSY, _GATHER_SECONDS = 8, 0.02
-"""After this many short runs, a worker gathers the ends of runs that their own transactions have completed. They only mark that the
-handler has returned, and a statement for each would cost a tenth of the rate."""
 
 
 @dataclass(eq=False)
@@ -162,8 +159,6 @@ class Pipeline:
         backoff = Backoff(0.1, 2.0)
         while True:
             await self._filled.wait()
-            if len(self._short) > _BUSY and all(end.kind == "completed" for _, end in self._outbox):
-                await asyncio.sleep(_GATHER_SECONDS)
             batch = self._outbox[:BATCH]
             try:
                 await self._breakers.send()  # comes first, because the ends free slots
