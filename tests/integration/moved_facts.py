@@ -75,6 +75,7 @@ def fill(client):
 def leave(client):
     for member in client.status().members:
         client.run(client.store.leave(member["id"]))
+    client.run(client.store.join(NewMember("worker", "killed", 1, __version__, lease=1e-6)))
 
 
 def refused(client):
@@ -97,6 +98,11 @@ def refused(client):
     return done
 
 
+def redrive_all(client):
+    with suppress(RotaError):
+        return len(client.redrive(everything=True))
+
+
 def submit(client):
     client.submit(work.call("later"), every("30d"), name="later")
     client.submit_many([(work.call("later"), after("1d"))] * 2)
@@ -108,6 +114,7 @@ def everything(client):
 
 
 def check(client, ids, until):
+    assert client.status().members == []
     assert client.get("former").id == ids["former"]
     assert client.run(client.store.trends("handlers", 3600))[1] == [{"app": "kept", "handlers": "packed"}]
     client.apply(app)
@@ -136,6 +143,10 @@ def check(client, ids, until):
     assert runs.keys() == {"dead", "waiting", "paused", "third"}, runs.keys()
     assert json.loads(runs["dead"].checkpoint) == {"page": "Łódź"}
     assert client.get(ids["replaced"]).state == "cancelled"
+
+    members.end(runs["third"], "succeeded", goes_on=True)
+    error = '{"attempt": 1, "type": "OSError", "message": "", "after_commit": true}'
+    members.end(runs["third"], "completed", reason="it failed later", error=error, spoiled=True)
 
 
 if __name__ == "__main__":

@@ -165,6 +165,7 @@ def test_each_fact_moves_to_its_own_place_and_old_programs_can_store_none_in_the
         assert moved_facts.everything(client) == before
         assert client.get(old("submit")).state == "scheduled"
         moved_facts.check(client, ids, until)
+        assert (old("redrive_all"), [run["args"] for run in client.dead()]) == (None, [{"tag": "third"}])
 
 
 def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_fleet):

@@ -613,19 +613,21 @@ alter table rota.run add constraint upgrade_this_client check (
   not (errors -> 0 ? 'backfill' or errors -> -1 @> '{"type": "Paused", "interruption": true}')
   and (paused_by is null or starts_with(limits, '["",')));
 
-create function rota.keep_backfill() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+-- Older clients would drop the backfill of a dead run, and repeat one that has taken effect.
+create function rota.check_redrive() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
-  if exists (select from rota.run where job_id = old.job_id and scheduled_for = old.scheduled_for and backfill is null
-      and lineage -> -1 ->> 'died_at' = to_char(old.died_at at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')) then
-    raise exception using errcode = 'check_violation', message = 'this client is too old to redrive a backfilled run: upgrade it';
+  if exists (select from rota.run where job_id = old.job_id and scheduled_for = old.scheduled_for
+      and lineage -> -1 ->> 'died_at' = to_char(old.died_at at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')
+      and (backfill is distinct from old.backfill or errors @> '[{"after_commit": true}]')) then
+    raise exception using errcode = 'check_violation', message = 'this client is too old to redrive run ' || old.job_id || ': upgrade it';
   end if;
   return null;
 end $$;
 
-revoke execute on function rota.keep_backfill from public;
+revoke execute on function rota.check_redrive from public;
 
-create trigger keep_backfill after delete on rota.dead for each row
-when (old.backfill is not null) execute function rota.keep_backfill();
+create trigger check_redrive after delete on rota.dead for each row
+when (old.backfill is not null or old.errors @> '[{"after_commit": true}]') execute function rota.check_redrive();
 
 -- Only older clients free a key with this time. They would not see its runner, and start the new job beside it.
 create function rota.keep_runner() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
