@@ -24,6 +24,8 @@ KEY_RECHECK_SECONDS = 86_400
 
 Such a key expires again at that moment. So it counts only for `keep` and `replace`, and is looked at once a day.
 """
+REPLACED = "replaced jobs"
+"""The scope under which a store with `mark` keeps replaced jobs (`BaseStore.note_replaced`)."""
 FORMER_SECONDS = 14 * 86_400
 """An ended schedule can be found by its name for this time."""
 

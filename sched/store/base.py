@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
+from rota.sched.model.job import REPLACED, NewJob
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.needs import is_waiting
 from rota.sched.store.common.changes import Changing, carry_out
@@ -109,6 +110,17 @@ class BaseStore(
         """Whether the attempt with this fence still has its run."""
         rows = yield from self.rows("run", Filter(job=key.job_id, tick=key.scheduled_for))
         return any(row["state"] == "running" and row["fence"] == fence for row in rows)
+
+    def note_replaced(self: Any, job_id: str, replacement: str) -> Steps[None]:
+        """This and the next two serve `take_over` in a store that keeps these facts with `mark` and `marked`."""
+        yield from self.mark(REPLACED, job_id, job_id, replacement)
+
+    def note_runner(self: Any, job: NewJob, runner: str) -> Steps[None]:
+        yield from self.mark(f"running job of {job.scope}", job.key, runner, "")
+
+    def runner(self: Any, job: NewJob) -> Steps[str | None]:
+        found: str | None = yield from self.marked(f"running job of {job.scope}", job.key)
+        return found
 
     def named_limits(self: Any, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
         """The limits with these names, as far as they exist. By default, this reads all limits."""

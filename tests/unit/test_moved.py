@@ -1,12 +1,19 @@
 """A store that was written against earlier releases keeps its imports."""
 
 from dataclasses import replace
+from functools import partialmethod
 from importlib import import_module
 
 import pytest
 from rota.sched.former_imports import MOVED
 from rota.sched.model.dead import DeadFilter
+from rota.sched.model.job import REPLACED, Call
+from rota.sched.model.request import new_job
+from rota.sched.store.base import BaseStore
+from rota.sched.store.common.on_conflict import take_over
+from rota.sched.store.transaction import run_now
 from rota.sched.store.views import Filter
+from rota.sched.timing.schedule import Once
 
 
 @pytest.mark.parametrize("old", MOVED)
@@ -39,3 +46,26 @@ def test_a_filter_takes_its_fields_in_their_former_positions(kind, order):
         kind(*names, "more")
     with pytest.raises(TypeError, match="multiple values"):
         kind(*names[:2], queue="mail")
+
+
+def test_a_store_that_keeps_marks_still_replaces_a_running_job():
+    class Marking(BaseStore):
+        def __init__(self):
+            self.marks = {}
+
+        def answer(self, value):
+            yield from ()
+            return value
+
+        lock_key = partialmethod(lambda self, value, *_: self.answer(value), "old")
+        cancel = free_key = is_there = has_future = partialmethod(lambda self, value, *_: self.answer(value), True)
+
+        def mark(self, scope, key, job_id, request):
+            return self.answer(self.marks.update({(scope, key): (job_id, request)}))
+
+        def marked(self, scope, key):
+            return self.answer(self.marks[scope, key][0])
+
+    store, job = Marking(), new_job(Call("send", {}, "mail"), Once(), key="k", on_conflict="replace")
+    assert run_now(take_over(store, job, repeated=False)).policy.after == "old"
+    assert store.marks == {(REPLACED, "old"): ("old", job.id), ("running job of ", "k"): ("old", "")}

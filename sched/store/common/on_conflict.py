@@ -4,7 +4,7 @@ The row of the key is locked first, and the job that has it is read afterwards, 
 the same time, each sees the job of the one before.
 
 A replaced job may be running, or dead. The submit does not write to its run, because a caller's open transaction would then hold up
-the end of that attempt. It stores two facts elsewhere:
+the end of that attempt. It stores two facts in tables of their own:
 
 - The job is replaced. The store begins no further attempt of it, and cancels its run as soon as that waits again.
 - The job is the *runner* of the key. Each new job of the key is held until that job has ended (`Policy.after`).
@@ -56,6 +56,10 @@ class Keys(Protocol):
 
     def runner(self, job: NewJob) -> Steps[str | None]:
         """The latest runner of a new job's key, if it has one."""
+
+
+MarkedKeys = Keys
+"""The former name, which stores of other people import."""
 
 
 def take_over(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | NewJob]:
