@@ -136,13 +136,14 @@ def test_the_system_check_gives_the_remedy_for_a_setting(tmp_path, setting, reme
 @pytest.mark.parametrize(
     ("change", "warning"),
     [
-        ('DATABASES["other"]["ATOMIC_REQUESTS"] = True', "even if 'other' rolls back"),
-        (
-            'DATABASE_ROUTERS = [type("R", (), {"db_for_write": lambda *_: "other"})()]',
-            "a router sends writes to 'other'",
-        ),
+        ('DATABASES["other"]["ATOMIC_REQUESTS"] = True', "With ATOMIC_REQUESTS"),
+        ("", "even if 'other' rolls back"),
+        ('DATABASES["other"]["TEST"] = {"MIRROR": "default"}', "no issues"),
         ('DATABASES["default"]["OPTIONS"]["pool"] = {"max_size": 15}', "has 15 connections, but a worker has 16"),
-        ('DATABASES["default"] |= {"ATOMIC_REQUESTS": True, "OPTIONS": {"pool": {"min_size": 16}}}', "no issues"),
+        (
+            'del DATABASES["other"]; DATABASES["default"] |= {"ATOMIC_REQUESTS": True, "OPTIONS": {"pool": {"min_size": 16}}}',
+            "no issues",
+        ),
     ],
 )
 def test_the_system_check_warns_of_databases_that_do_not_fit(tmp_path, change, warning):

@@ -5,13 +5,12 @@ from __future__ import annotations
 import os
 import re
 import sys
-from contextlib import suppress
 from typing import Any
 
 from django.apps import apps
 from django.conf import settings
 from django.core import checks
-from django.db import connections, router
+from django.db import connections
 from django.utils.module_loading import module_has_submodule
 from rota.contrib.django import config
 from rota.sched.base.errors import UsageError
@@ -63,14 +62,6 @@ def check_settings(**_: Any) -> list[Any]:
     ]
 
 
-def _written_through_routers() -> set[str]:
-    found = set()
-    for model in apps.get_models() if settings.DATABASE_ROUTERS else ():
-        with suppress(Exception):  # a router may need a request or an instance
-            found.add(router.db_for_write(model))
-    return found
-
-
 def check_databases(**_: Any) -> list[Any]:
     """Warns of settings in DATABASES with which jobs outlive a rollback, or runs wait for connections."""
     try:
@@ -78,11 +69,13 @@ def check_databases(**_: Any) -> list[Any]:
         concurrency = Settings.from_env({**os.environ, **config.variables(config.values())}).concurrency
     except UsageError:  # `check_settings` reports it
         return []
-    found, routed = [], _written_through_routers()
+    found = []
     for alias, database in connections.settings.items():
-        if (database["ATOMIC_REQUESTS"] or alias in routed) and store not in {None, alias}:
-            why = "ATOMIC_REQUESTS is on for" if database["ATOMIC_REQUESTS"] else "a router sends writes to"
-            text = f"{why} {alias!r}, but jobs commit with {store!r}, and run even if {alias!r} rolls back"
+        if store not in {None, alias} and not database["TEST"]["MIRROR"]:
+            why = "With ATOMIC_REQUESTS, each view" if database["ATOMIC_REQUESTS"] else "Code that writes to it"
+            text = (
+                f"jobs commit with {store!r}, and run even if {alias!r} rolls back. {why} can have a transaction there"
+            )
             hint = f'Submit with transaction.on_commit(call.submit, using="{alias}"), and add this id to SILENCED_SYSTEM_CHECKS.'
             found.append(checks.Warning(text, hint=hint, id="rota.W003"))
         if pool := database["OPTIONS"].get("pool"):
