@@ -154,7 +154,7 @@ class Death(NamedTuple):
     reason: str
 
 
-# What a reader of a run's result gets.
+# The result of a run, as `wait` and `ctx.members` return it.
 
 NEVER_CAME = (
     "the result was not stored: its worker did not deliver it after the commit of ctx.transaction(). "

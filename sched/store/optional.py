@@ -152,7 +152,7 @@ class Backfilling(Protocol):
         raise UsageError(_NO_BACKFILLS)
 
     def kept_seconds(self) -> Steps[float | None]:
-        """How long the store keeps ended runs. None if it has never dropped any."""
+        """The seconds for which the store keeps ended runs. None if it has never dropped any."""
         raise UsageError(_NO_BACKFILLS)
 
     def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:

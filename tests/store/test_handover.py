@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import closing
 
 import pytest
@@ -248,3 +249,22 @@ async def test_people_see_the_progress_of_a_block_and_it_still_commits(worker, p
     await place.store.keep_house(link, 1e6, no_queues)
     await link.close()
     assert (worker.states([ctx]), place.sql("select count(*) from rota.run_progress")) == (["succeeded"], [0])
+
+
+@on_every_store
+async def test_the_notes_of_a_replaced_job_go_when_it_has_ended(worker, place):
+    async def kept():
+        link = place.store.async_link("test")
+        await place.store.keep_house(link, 1e6, lambda _: asyncio.sleep(0, []))
+        await link.close()
+        prefix = "rota." if place.engine.name == "postgresql" else "rota_"
+        return [place.sql(f"select count(*) from {prefix}{name}")[0] for name in ("replaced_job", "key_runner")]
+
+    house = worker.house
+    house.submit(house.job(key="document", on_conflict="replace"))
+    (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
+    house.submit(house.job(key="document", on_conflict="replace"))
+    assert await kept() == [1, 1]
+    house.run(place.store.settle([End(run.key, run.fence, "succeeded")]))
+    house.bed.pass_time(60)  # Postgres skips a round that follows another closely
+    assert await kept() == [0, 0]
