@@ -18,7 +18,7 @@ from rota import App, after
 from rota.sched.base.errors import Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Trust, now
-from rota.sched.store.postgres.connections.forbid_commit import ending
+from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools

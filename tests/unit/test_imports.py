@@ -52,3 +52,18 @@ print(*sys.modules)
 def test_a_handler_of_plain_json_does_not_import_pydantic():
     done = subprocess.run([sys.executable, "-P", "-c", PLAIN], capture_output=True, text=True, check=True)
     assert not {"pydantic", "pydantic_core"} & set(done.stdout.split())
+
+
+DJANGO = """
+import sys, django
+from django.conf import settings
+
+settings.configure(INSTALLED_APPS=["rota.contrib.django"], DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}})
+django.setup()
+print(*sys.modules)
+"""
+
+
+def test_a_django_project_on_sqlite_imports_no_other_driver():
+    done = subprocess.run([sys.executable, "-P", "-c", DJANGO], capture_output=True, text=True, check=True)
+    assert HEAVY & set(done.stdout.split()) <= {"sqlalchemy"}

@@ -23,7 +23,7 @@ from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
 from rota.sched.store.common.forbid_commit import causes, forbidden
 from rota.sched.store.common.lent import lent
-from rota.sched.store.postgres.connections.forbid_commit import ending
+from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
 from rota.workers.running.context import RunContext
 
