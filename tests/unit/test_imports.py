@@ -64,6 +64,6 @@ print(*sys.modules)
 """
 
 
-def test_a_django_project_on_sqlite_imports_no_other_driver():
+def test_django_starts_without_the_packages_of_stores_and_brokers():
     done = subprocess.run([sys.executable, "-P", "-c", DJANGO], capture_output=True, text=True, check=True)
-    assert HEAVY & set(done.stdout.split()) <= {"sqlalchemy"}
+    assert not HEAVY & set(done.stdout.split())

@@ -22,7 +22,6 @@ from rota.sched.handlers.context import CURRENT
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
 from rota.sched.store.common.forbid_commit import causes, forbidden
-from rota.sched.store.common.lent import lent
 from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
 from rota.workers.running.context import RunContext
@@ -139,6 +138,8 @@ def execute(database: Any, writes: Iterable[Write]) -> None:
             if isinstance(write.statement, SqlText):
                 cursor.execute(write.statement.for_driver("format"), write.values)
             else:
+                from rota.sched.store.common.lent import lent  # noqa: PLC0415 - Django starts without SQLAlchemy
+
                 with database.wrap_database_errors, lent(database.connection) as connection:
                     user_writes.execute(connection, write)
 
