@@ -228,7 +228,9 @@ async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limit
 
 
 @on(MARIADB)
-async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, place):
+async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, place, request):
+    if "MariaDB" not in place.sql("select version()")[0]:
+        request.applymarker(pytest.mark.xfail(strict=True, reason="on MySQL, the runs of a group share variables"))
     runs = worker.begin(3)
     for n, (ctx, value) in enumerate(zip(runs, ("@cents", "@cents := 7", "@cents"), strict=True)):
         ctx.write(f"insert into charge values ({n}, {value})")
