@@ -43,6 +43,7 @@ _RENAMED = {
     "sched.store.sql.waits": "sched.store.sql.link",
     "sched.timing.dialects": "sched.timing.cron",
     "sched.timing.zone_hints": "sched.timing.zones",
+    "workers.message_upkeep": "workers.inbox.messages",
     "workers.turns": "workers.inbox.weights",
     "workers.wear": "workers.processes.recycling",
 }
@@ -59,7 +60,7 @@ _IN_OTHER_FOLDERS = {
         "workers.commits",
     ): "connection_pools group_commit orm_sessions transaction transaction_guard write_lanes writes",
     ("workers", "workers.runtime"): "event_loop forks garbage lazy_results",
-    ("workers", "workers.inbox"): "message_upkeep messages",
+    ("workers", "workers.inbox"): "messages",
     ("workers", "workers.processes"): "parent_link process_metrics worker_processes",
 }
 MOVED = {f"rota.{old}": f"rota.{new}" for old, new in _RENAMED.items()} | {

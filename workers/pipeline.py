@@ -3,7 +3,7 @@
     receive      a message arrives, and its runs wait for free slots
     begin        the store assigns a batch of runs to this worker, each with its arguments and a new fence
     execute      threads, tasks and processes call the handlers (`executor.py`)
-    judge        the handler's result or exception becomes the end of the attempt (`attempt.py`)
+    judge        the handler's result or exception becomes the end of the attempt (`judge_attempt.py`)
     store        the store writes a batch of ends, each only if its fence is still valid
     acknowledge  the broker may now delete the messages
 
@@ -15,7 +15,7 @@ succeeded although its answer was lost, and this message may be the only one tha
 state of such a run, and `_explain` decides about the message.
 
 Ends with the writes of `ctx.write` take another way to the store (`write_lanes.py`).
-`message_upkeep.py` takes care of messages that stay here for long, and `breaker_reports.py` reports the faults of services.
+`slots.py` decides how many runs may begin, `messages.py` settles their messages, and `breaker_reports.py` reports the faults of services.
 """
 
 from __future__ import annotations
@@ -35,18 +35,17 @@ from rota.sched.broker import parked
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, until_first
-from rota.sched.model.attempts import SPOILED, Begins, End
-from rota.sched.model.run import entry
+from rota.sched.member.stats import Stats, average
+from rota.sched.model.attempts import SPOILED, Begins, End, entry
 from rota.sched.model.states import is_idle, of_later_release
 from rota.workers.attempts.attempt import Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, judge
+from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.write_lanes import WriteLanes
-from rota.workers.inbox.message_upkeep import MessageUpkeep
 from rota.workers.inbox.messages import FairQueue, Messages, WeightedQueue
 from rota.workers.running import failure_log
-from rota.workers.runtime.garbage import Threshold
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -56,7 +55,6 @@ if TYPE_CHECKING:
     from rota.sched.handlers.handler import Handler
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
-    from rota.sched.member.stats import Stats
     from rota.sched.model.attempts import Begun, Standing
     from rota.sched.model.metrics import Refusal
     from rota.sched.store.protocol import AsyncLink, Store
@@ -65,8 +63,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-BATCH = 500
-"""The largest number of runs in one statement."""
 DOUBT_SECONDS = 120.0
 """The time within which a begin without an answer may still take effect. No statement runs that long."""
 LOCKED_SECONDS = 0.2
@@ -95,33 +91,22 @@ class Pipeline:
     """Chooses by the queue among the handlers of the same name that several apps have."""
 
     def __post_init__(self) -> None:
-        self._messages = Messages(self.consumer, self.publisher, self.stats)
         self.executor = self.execute(self._judge)
-        self.open = True
-        """Whether runs may begin. A drain sets this to False."""
-        self.running: dict[tuple[RunKey, int], Attempt] = {}
+        self._wake = asyncio.Event()
+        self.slots = Slots(self.settings.concurrency, self.trust, lambda: self.writes.spared, self._wake)
+        self.running = self.slots.running
         self.begun: Counter[str] = Counter()
         """The number of runs that have begun, by queue."""
         self.bundle_size: dict[str, float] = {}
         """The mean number of runs in recent messages, by queue."""
-        self.run_seconds: dict[str, float] = {}
-        """The mean length of recent runs, by queue. Schedulers choose the size of bundles by it."""
-        self.stirred = asyncio.Event()
-        """Set when a run begins, ends, or has to wait for a slot. `Prefetch` clears it."""
         self.weighted = WeightedQueue(self.weights) if self.weights else None
         """The inbox, if the queues have weights."""
         self._inbox = FairQueue() if self.weighted is None else self.weighted
-        self.upkeep = MessageUpkeep(self._inbox, self._messages, self.running.values(), self.settings.longest_hold)
+        self.messages = Messages(self.consumer, self.publisher, self.stats, self._inbox)
         self._breakers = BreakerReports(self.store, self.end_link, self.member)
         self.writes = WriteLanes(self.pools, self._written, self._write_failed)
-        self._wake = asyncio.Event()
         self._beginning = asyncio.Lock()
         """Locked from a begin until its runs are in `running`."""
-        self._moved = -float("inf")
-        """The time when a run last began or ended."""
-        self._short: deque[float] = deque()
-        """The times when short runs ended within the last 0.1 s. The same number of runs may begin before slots are free."""
-        self._threshold = Threshold()
         self._doubtful: dict[RunKey, float] = {}
         """Runs that the store may have assigned in a lost answer, each with the time until which that is possible."""
         self._unknown: dict[str, float] = {}
@@ -131,8 +116,6 @@ class Pipeline:
         """
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
-        self._locked: set[Attempt] = set()
-        """The attempts whose ends wait in the outbox for another transaction. They take no slot."""
         self._taken: deque[Begun] = deque(maxlen=BATCH)
         """The latest runs that the store has taken from this worker."""
 
@@ -172,9 +155,9 @@ class Pipeline:
                 backoff.reset()
                 del self._outbox[: len(batch)]
                 self._acknowledge(batch, refused)
-                if len(self._outbox) == len(self._locked):
+                if len(self._outbox) == len(self.slots.locked):
                     self._filled.clear()
-                    if self._locked:
+                    if self.slots.locked:
                         await set_within(self._filled, LOCKED_SECONDS)
                         self._filled.set()
 
@@ -189,7 +172,7 @@ class Pipeline:
             return
         queue, now = queue_of(delivery.queue) or "", time.monotonic()
         bundle = Bundle(len(runs), len(runs)) if len(runs) > 1 else None
-        _average(self.bundle_size, queue, len(runs))
+        average(self.bundle_size, queue, len(runs))
         self._inbox.extend(
             queue, [DeliveredRun(delivery, work, RunKey._make(work[:2]), queue, now, bundle) for work in runs]
         )
@@ -210,18 +193,18 @@ class Pipeline:
         """Waits for messages and free slots."""
         while True:
             batch: dict[RunKey, DeliveredRun] = {}
-            taken = self._inbox.take(self._worth_beginning())
+            taken = self._inbox.take(self.slots.worth_beginning())
             for delivered in taken:
                 if delivered.key in batch:
                     self._inbox.put(delivered)  # a duplicate message, which has to wait until the first one is settled
-                elif self._messages.owns(delivered):
+                elif self.messages.owns(delivered):
                     batch[delivered.key] = delivered
             if batch:
                 return batch
             if not taken:
                 self._wake.clear()
                 if self.waiting:
-                    self.stirred.set()
+                    self.slots.stirred.set()
                     await set_within(self._wake, 1.0)
                 else:
                     await self._wake.wait()
@@ -260,18 +243,11 @@ class Pipeline:
             )
             for run in begun
         ]
-        self.running.update({(run.key, run.fence): attempt for run, attempt in zip(begun, attempts, strict=True)})
-        self.begun.update(attempt.delivered.queue for attempt in attempts)
-        # The others have also waited for a retry, for the end of a snooze, or for their limits.
-        first = [run for run in begun if run.attempt == 1 and not (run.returned or run.losses or run.limited)]
-        self.stats.observe("schedule", [run.schedule_lag for run in first])
-        self.stats.observe("queue", [run.queue_lag for run in first])
-        delays = [run.schedule_lag + run.queue_lag for run in first]
-        self.stats.observe("start", delays)
-        self.stats.started(delays)
-        self.stats.trends.started([batch[run.key].queue for run in first], delays)
         if attempts:
-            self._stir(now)
+            queues = [attempt.delivered.queue for attempt in attempts]
+            self.slots.fill(attempts)
+            self.begun.update(queues)
+            self.stats.begun(begun, queues)
             self.executor.submit(attempts)
 
     def _judge(self, ended: list[Ended]) -> None:
@@ -279,7 +255,7 @@ class Pipeline:
         now = time.monotonic()
         ended = [each for each in ended if not each[0].released]
         for attempt, value, error in ended:
-            _average(self.run_seconds, attempt.delivered.queue, attempt.took)
+            average(self.stats.run_seconds, attempt.delivered.queue, attempt.took)
             attempt.over, attempt.returned = True, error is None
             if value is None and error is None and attempt.plain:  # the rest would cost a short run a tenth of its time
                 self._outbox.append((attempt, End(attempt.run.key, attempt.run.fence, "succeeded")))
@@ -360,23 +336,23 @@ class Pipeline:
     def _acknowledge(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
         """Settles the messages of runs whose ends are stored."""
         stored = [each for each in batch if each[1].key not in refused] if refused else batch
-        self._free_slots([attempt for attempt, _ in stored])
+        self.slots.free([attempt for attempt, _ in stored])
         for attempt, end in batch:
             if end.kind == "succeeded" and not refused:
-                self._messages.ack(attempt.delivered)
+                self.messages.ack(attempt.delivered)
                 continue
             if end.dies and not (end.key in refused and refused[end.key].locked):
                 _log_death(attempt, end, refused.get(end.key))
             if end.key in refused:
                 self._refused(attempt, end, refused[end.key])
             elif end.kind == "release":
-                self._messages.give_back([attempt.delivered])
+                self.messages.give_back([attempt.delivered])
             elif end.kind in {"retry", "snooze"} and not end.redispatch:
-                self._messages.defer(attempt.delivered, end.seconds)
+                self.messages.defer(attempt.delivered, end.seconds)
             elif end.kind == "dead":
-                self._messages.reject(attempt.delivered)
+                self.messages.reject(attempt.delivered)
             else:
-                self._messages.ack(attempt.delivered)
+                self.messages.ack(attempt.delivered)
         kinds: Counter[str] = Counter(["dead" if end.spoiled else end.kind for _, end in stored])
         kinds["succeeded"] += kinds.pop("completed", 0)
         for kind, number in kinds.items():
@@ -393,31 +369,31 @@ class Pipeline:
             self._doubt([delivered.key])  # the store assigned the run to this worker, but the answer was lost
         match standing.state:
             case None:
-                self._messages.ack(delivered)
+                self.messages.ack(delivered)
             case _ if standing.dispatch != delivered.work.dispatch:  # the run has a newer message
-                self._messages.ack(delivered)
+                self.messages.ack(delivered)
             case "waiting" if not (standing.seconds or standing.locked):
                 self.put(delivered)
             case state:
                 if state not in ("waiting", "running", "retrying", "held"):
                     of_later_release(state)
-                self._messages.defer(delivered, max(1.0, standing.seconds))
+                self.messages.defer(delivered, max(1.0, standing.seconds))
 
     def _refused(self, attempt: Attempt, end: End, standing: Standing) -> None:
         """Handles a rejected end: the run has another fence by now, it is locked, or a user has requested a cancel."""
         if standing.locked:
             self._outbox.append((attempt, end))
-            self._locked.add(attempt)
+            self.slots.locked.add(attempt)
             self._wake.set()
             return
-        self._locked.discard(attempt)
+        self.slots.locked.discard(attempt)
         if standing.fence == end.fence:
             self._end(attempt, attempt.end("cancelled", "cancelled while it ran", error=end.error))
             return
         if standing.state is None and attempt.committing:
             self._end(attempt, after_lost_commit(attempt, end))
             return
-        self._free_slots([attempt])
+        self.slots.free([attempt])
         if standing.state is None and attempt.sent:  # an earlier try has ended the run, but the answer was lost
             self.stats.ended(end.kind)
         else:
@@ -450,40 +426,6 @@ class Pipeline:
             log.error("no handler %r in this app: its runs wait for a worker that has it", name)
         self._unknown |= dict.fromkeys(missing, time.monotonic() + 120.0)
 
-    # Slots.
-
-    def room(self) -> int:
-        """The number of runs that may begin now."""
-        if not (self.open and self.trust.valid):
-            return 0
-        now = time.monotonic()
-        while self._short and self._short[0] < now - 0.1:
-            self._short.popleft()
-        self._threshold.follow(len(self._short))
-        spared = len(self._locked) + self.writes.spared
-        return min(BATCH, max(0, self.settings.concurrency + len(self._short) + spared - len(self.running)))
-
-    def _worth_beginning(self) -> int:
-        """The room, or 0 while it is so small that it should grow first. All slots are busy then, and runs that have begun wait for them."""
-        room = self.room()
-        return room if room >= min(len(self._short) // 2, BATCH // 5) else 0
-
-    def _free_slots(self, attempts: list[Attempt]) -> None:
-        self._locked.difference_update(attempts)
-        if freed := [each for each in attempts if self.running.pop((each.run.key, each.run.fence), None)]:
-            now = time.monotonic()
-            self._short.extend([now for each in freed if now - each.began < 1.0 and not each.released])
-            self._stir(now)
-            self._wake.set()
-
-    def _stir(self, now: float) -> None:
-        self._moved = now
-        self.stirred.set()
-
-    def full(self, seconds: float) -> bool:
-        """Whether all slots are busy, and no run has begun or ended for this many seconds."""
-        return self.trust.valid and not self.room() and time.monotonic() - self._moved >= seconds
-
     # State, comparisons and the end of a membership. The worker calls these now and then.
 
     @property
@@ -499,7 +441,7 @@ class Pipeline:
     @property
     def idle(self) -> bool:
         """Whether no run is beginning, running, or waiting for the store or the broker."""
-        return not (self._beginning.locked() or self.running or self._outbox or self._messages.deferring)
+        return not (self._beginning.locked() or self.running or self._outbox or self.messages.deferring)
 
     @property
     def unknown(self) -> set[str]:
@@ -557,7 +499,7 @@ class Pipeline:
     def release(self, attempts: Iterable[Attempt]) -> None:
         """Hands back runs that have not ended. Their attempts do not count."""
         ended = {attempt for attempt, _ in self._outbox}
-        kind, why = ("WorkerBusy", "had no free thread") if self.open else ("WorkerStopped", "was stopped")
+        kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
         for attempt in attempts:
             if not attempt.completed and attempt not in ended:
                 attempt.released = True
@@ -566,14 +508,13 @@ class Pipeline:
 
     def drop(self) -> None:
         """Ends the membership. Its messages and runs now belong to other workers."""
-        self.open = False
-        self._threshold.follow(0)
-        self.upkeep.return_waiting()
+        self.slots.close()
+        self.messages.return_waiting()
         for attempt in self.running.values():
             attempt.dropped = True
             self.executor.abandon(attempt)
             if attempt.delivered.delivery is not None:
-                self._messages.give_back([attempt.delivered])
+                self.messages.give_back([attempt.delivered])
         self.executor.unstarted()
         self.executor.close()
 
@@ -585,8 +526,3 @@ def _log_death(attempt: Attempt, end: End, refusal: Standing | None) -> None:
         failure_log.log_death(attempt, end, error)
     attempt.variables = None
     failure_log.release(error)
-
-
-def _average(means: dict[str, float], queue: str, value: float) -> None:
-    """Adds a value to a moving mean of about the last 50."""
-    means[queue] = 0.98 * means.get(queue, value) + 0.02 * value

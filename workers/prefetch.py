@@ -7,7 +7,7 @@ begin, and the size of bundles. Bundled runs that still have to wait return to t
 A worker is full if all its slots are busy and no run has begun or ended for a while. It then returns its waiting messages. From
 then on it takes one message at a time, and only if no other worker can.
 
-If the queues have weights, the worker also asks the broker which of them have a backlog, because these keep their turns (`turns.py`).
+If the queues have weights, the worker also asks the broker which of them have a backlog, because these keep their turns (`weights.py`).
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class Prefetch:
     async def run(self) -> None:
         """Adapts the prefetch until it is cancelled."""
         while True:
-            full = self.pipeline.full(0.5)
+            full = self.pipeline.slots.full(0.5)
             if not self.trust.valid:
                 await self._stop()
             elif self._current:
@@ -87,8 +87,8 @@ class Prefetch:
             await asyncio.sleep(0.1)
             if full or not self.pipeline.waiting:
                 settled = self.pipeline.idle and set(self._current.values()) == {self.least}
-                await set_within(self.pipeline.stirred, min(10.0 if settled else 2.0, max(0.0, self.trust.left)))
-                self.pipeline.stirred.clear()
+                await set_within(self.pipeline.slots.stirred, min(10.0 if settled else 2.0, max(0.0, self.trust.left)))
+                self.pipeline.slots.stirred.clear()
 
     async def _start(self) -> None:
         if self.weighted is not None:
@@ -105,12 +105,12 @@ class Prefetch:
             self._current.clear()
             self.consuming = False
             await self.consumer.cancel()
-            self.pipeline.upkeep.return_waiting()
+            self.pipeline.messages.return_waiting()
 
     async def _adapt(self, *, full: bool) -> None:
         if self.weighted is not None:
             await self._find_backlogs(self._competing(self.weighted))
-        self.pipeline.upkeep.unpack(0.0 if full else UNPACK_SECONDS)
+        self.pipeline.messages.unpack(0.0 if full else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
         for queue, current in self._current.items():
             rate = (begun[queue] - self._begun[queue]) / max(0.001, now - self._then)
@@ -119,7 +119,7 @@ class Prefetch:
             if next_ != current:
                 self._current[queue] = next_
                 await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)
-            self.pipeline.upkeep.return_waiting(queue, keep=0 if full else next_)
+            self.pipeline.messages.return_waiting(queue, keep=0 if full else next_)
         if full:
             self.pipeline.return_unstarted()
         self._begun, self._then = begun, now

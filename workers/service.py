@@ -397,12 +397,12 @@ class Worker:
             finally:
                 self._prefetch = None
                 self._earlier_runs += pipeline.executor.runs
-        pipeline.open = False
+        pipeline.slots.open = False
         await self._consumer.cancel()
         log.info("worker %s retires: %s running", pipeline.member, len(pipeline.running))
         while not pipeline.idle:
-            pipeline.upkeep.return_waiting()
-            if pipeline.full(0.5):  # long runs have all threads
+            pipeline.messages.return_waiting()
+            if pipeline.slots.full(0.5):  # long runs have all threads
                 pipeline.return_unstarted()
             await asyncio.sleep(0.1)
         self._finished = True
@@ -450,7 +450,7 @@ class Worker:
 
     async def _guard(self, pipeline: Pipeline) -> None:
         """Settles old messages before the broker takes them back, and checks that the broker still knows this consumer."""
-        pipeline.upkeep.replace_old_messages()
+        pipeline.messages.replace_old(pipeline.running.values(), self._settings.longest_hold)
         try:
             await self._consumer.check()
         except Unreachable as error:
@@ -463,9 +463,9 @@ class Worker:
         """
         log.info("draining: %s running, %s waiting", len(pipeline.running), pipeline.waiting)
         rest = min(3.0, self._settings.drain_timeout / 2)  # reserved for handing back runs
-        pipeline.open = False
+        pipeline.slots.open = False
         await self._consumer.cancel()
-        pipeline.upkeep.return_waiting()
+        pipeline.messages.return_waiting()
         pipeline.return_unstarted()
         await until(lambda: pipeline.idle, self._settings.drain_timeout - rest)
         for attempt in list(pipeline.running.values()):
@@ -496,7 +496,7 @@ class Worker:
         }
         self._stats.set("degraded", [name for name, present in problems.items() if present])
         self._stats.set("running", len(pipeline.running))
-        self._stats.set("run_s", pipeline.run_seconds.copy())
+        self._stats.set("run_s", self._stats.run_seconds.copy())
         self._stats.set("held", self._consumer.held)
         if self._weights:
             self._stats.set("weights", self._weights)

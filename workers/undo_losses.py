@@ -8,9 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.model.attempts import End
+from rota.sched.model.attempts import End, entry
 from rota.sched.model.dead import DeadFilter, Redrive, cause_of
-from rota.sched.model.run import entry
 from rota.sched.model.states import LOSSES_LIMIT
 
 if TYPE_CHECKING:

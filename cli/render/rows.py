@@ -6,10 +6,9 @@ import json
 from typing import TYPE_CHECKING
 
 from rota.cli.render import output
-from rota.sched.base.durations import count_text, size_text
+from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.model.needs import is_waiting
-from rota.sched.model.run import seconds_between
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

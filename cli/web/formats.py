@@ -11,13 +11,12 @@ from typing import TYPE_CHECKING, Any
 from cron_descriptor import Options, get_description
 from markupsafe import Markup
 from rota.cli.render import rows
-from rota.sched.base.durations import count_text, duration_text, rough_text
+from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import is_waiting
-from rota.sched.model.run import seconds_between
 from rota.sched.model.states import STATES
 from rota.sched.store.views import JOB_STATES, Filter
 from rota.sched.timing.zones import zone

@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.web.batches import batch
 from rota.cli.web.formats import described, duration
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.model.backfill import PORTION, UNKNOWN, passed_ticks, times_since
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.run import seconds_between
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

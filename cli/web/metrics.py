@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from prometheus_client import CollectorRegistry
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.exposition import choose_encoder
-from rota.sched.model.run import seconds_between
+from rota.sched.base.durations import seconds_between
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -213,3 +213,15 @@ def utc(value: datetime, what: str) -> datetime:
 def rfc3339(value: datetime) -> str:
     """Formats an instant as RFC 3339 in UTC, with microseconds and Z. All stored and printed instants have this form."""
     return utc(value, "the instant").strftime("%Y-%m-%dT%H:%M:%S.%fZ").rjust(27, "0")
+
+
+def shifted(at: str, seconds: float) -> str:
+    """The time that many seconds later, within the years 1 to 9999."""
+    try:
+        return rfc3339(datetime.fromisoformat(at) + timedelta(seconds=seconds))
+    except OverflowError:
+        return "9999-12-31T23:59:59.999999Z" if seconds > 0 else "0001-01-01T00:00:00.000000Z"
+
+
+def seconds_between(start: str, end: str) -> float:
+    return (datetime.fromisoformat(end) - datetime.fromisoformat(start)).total_seconds()

@@ -9,11 +9,11 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.durations import shifted
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.job import JobRef
-from rota.sched.model.run import shifted
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.edit import RULES
 from rota.sched.timing.plan import SERIES, series_end

@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter, defaultdict
+from itertools import compress
 from typing import TYPE_CHECKING, Any, get_args
 
 from rota.sched.member.trends import Trends
@@ -16,7 +17,9 @@ from rota.sched.model.metrics import COUNTERS, HOUR, Lag, Refusal, bucket
 from rota.sched.model.states import OUTCOMES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from rota.sched.model.attempts import Begun
 
 
 WINDOW = 300.0
@@ -42,6 +45,8 @@ class Stats:
         """The time for which the event loop has been blocked, in seconds. The heartbeat sets this."""
         self._minutes: defaultdict[int, list[float]] = defaultdict(lambda: [0, 0, 0.0])
         """For each minute (Unix time / 60): ended runs, dead runs, and the longest delay of a start in seconds."""
+        self.run_seconds: dict[str, float] = {}
+        """The mean length of recent runs, by queue. Schedulers choose the size of bundles by it."""
         self.trends = Trends()
         """The figures of each handler and queue. Only workers have any."""
 
@@ -53,6 +58,18 @@ class Stats:
                 minute = self._minutes[int(time.time() // 60)]
                 minute[0] += n
                 minute[1] += n * (outcome == "dead")
+
+    def begun(self, runs: Sequence[Begun], queues: Sequence[str]) -> None:
+        """Records how late a batch of runs have started. `queues` has the queue of each."""
+        # The others have also waited for a retry, for the end of a snooze, or for their limits.
+        first = [run.attempt == 1 and not (run.returned or run.losses or run.limited) for run in runs]
+        runs = list(compress(runs, first))
+        delays = [run.schedule_lag + run.queue_lag for run in runs]
+        self.observe("schedule", [run.schedule_lag for run in runs])
+        self.observe("queue", [run.queue_lag for run in runs])
+        self.observe("start", delays)
+        self.started(delays)
+        self.trends.started(list(compress(queues, first)), delays)
 
     def started(self, delays: Iterable[float]) -> None:
         """Records how long after their due time runs have started, in seconds."""
@@ -94,6 +111,7 @@ class Stats:
         self.trends.rejoin()
         with self._lock:
             self._minutes.clear()
+            self.run_seconds.clear()
             self._forget_stored()
 
     def _forget_stored(self) -> None:
@@ -103,7 +121,6 @@ class Stats:
         self._stored = {}
 
     def observe(self, lag: Lag, seconds: Iterable[float]) -> None:
-        """Adds measured lags to their histogram."""
         buckets = list(map(bucket, seconds))
         with self._lock:
             self._windows[0][lag].update(buckets)
@@ -142,3 +159,8 @@ class Stats:
 
 def _window() -> dict[str, Counter[int]]:
     return {lag: Counter() for lag in get_args(Lag)}
+
+
+def average(means: dict[str, float], queue: str, value: float) -> None:
+    """Adds a value to a moving mean of about the last 50."""
+    means[queue] = 0.98 * means.get(queue, value) + 0.02 * value

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.base.errors import ResultLost, RunFailed
@@ -152,6 +153,32 @@ class Death(NamedTuple):
 
     key: RunKey
     reason: str
+
+
+# The errors of a run.
+
+KEPT = 20
+"""The most errors that a run keeps. Beyond that, each new error replaces the second oldest."""
+
+
+def entry(attempt: int, kind: str, message: str, **more: str) -> str:
+    """The entry for an interruption, as JSON text. Runs keep such entries among their errors."""
+    return json.dumps({"attempt": attempt, "type": kind, "message": message, "interruption": True, **more})
+
+
+def with_error(errors: str | None, error: str | None, now: str) -> str | None:
+    """Adds an error or an interruption to the errors of a run. All are JSON text.
+
+    An interruption replaces one of the same type just before it, so that they do not push out errors.
+    """
+    if error is None:
+        return errors
+    kept, new = json.loads(errors or "[]"), json.loads(error)
+    if "interruption" in new and kept and kept[-1].get("type") == new["type"]:
+        del kept[-1]
+    if len(kept) >= KEPT:
+        del kept[1]
+    return json.dumps([*kept, {**new, "at": now}], ensure_ascii=False)
 
 
 # The result of a run, as `wait` and `ctx.members` return it.

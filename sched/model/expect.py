@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.sched.base.durations import duration_text
-from rota.sched.model.run import shifted
+from rota.sched.base.durations import duration_text, shifted
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -10,9 +10,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import RotaError
-from rota.sched.model.run import shifted
 from rota.sched.timing.plan import Advance, advance, due_time
 from rota.sched.timing.policies import BUFFERS
 from rota.sched.timing.recompute import by_current_rules, corrected, zone_mark

@@ -8,12 +8,11 @@ conformance suite and its state machine hold all stores to the same behaviour.
 from __future__ import annotations
 
 import json
-from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, assert_never
 
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.ids import RunKey
-from rota.sched.model.attempts import NO_RESULT, SPOILED, Begun, Death, Dispatch, End, Standing
+from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Begun, Death, Dispatch, End, Standing, entry, with_error
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
 
     from rota.sched.model.limits import StoredLimit
 
-KEPT = 20
-"""The most errors that a run keeps. Beyond that, each new error replaces the second oldest."""
 DOUBTS = 10
 """The wait for a missing message stops doubling after this many times."""
 UNKNOWN_SECONDS = 60.0
@@ -428,27 +425,10 @@ def never_ran(job: Any, outcome: Outcome, why: str, now: str, tick: str | None =
     return run._replace(claimed_at=None).ended(outcome, why, now)
 
 
-def shifted(at: str, seconds: float) -> str:
-    """The time that many seconds later, within the years 1 to 9999."""
-    try:
-        return rfc3339(datetime.fromisoformat(at) + timedelta(seconds=seconds))
-    except OverflowError:
-        return "9999-12-31T23:59:59.999999Z" if seconds > 0 else "0001-01-01T00:00:00.000000Z"
-
-
-def seconds_between(start: str, end: str) -> float:
-    return (datetime.fromisoformat(end) - datetime.fromisoformat(start)).total_seconds()
-
-
 def expiry(due: str, policy: str | None) -> str | None:
     """The time after which a run may not begin, from its job's policy (JSON text)."""
     expires = json.loads(policy).get("expires") if policy else None
     return None if expires is None else shifted(due, expires)
-
-
-def entry(attempt: int, kind: str, message: str, **more: str) -> str:
-    """The entry for an interruption, as JSON text. Runs keep such entries among their errors."""
-    return json.dumps({"attempt": attempt, "type": kind, "message": message, "interruption": True, **more})
 
 
 def unknown_to_worker(key: RunKey, fence: int, attempt: int, cancel_requested: bool) -> End:  # noqa: FBT001 - a column
@@ -461,21 +441,6 @@ def unknown_to_worker(key: RunKey, fence: int, attempt: int, cancel_requested: b
         error=entry(attempt, "AnswerLost", "its worker did not get the store's answer"),
         redispatch=True,
     )
-
-
-def with_error(errors: str | None, error: str | None, now: str) -> str | None:
-    """Adds an error or an interruption to the errors of a run. All are JSON text.
-
-    An interruption replaces one of the same type just before it, so that they do not push out errors.
-    """
-    if error is None:
-        return errors
-    kept, new = json.loads(errors or "[]"), json.loads(error)
-    if "interruption" in new and kept and kept[-1].get("type") == new["type"]:
-        del kept[-1]
-    if len(kept) >= KEPT:
-        del kept[1]
-    return json.dumps([*kept, {**new, "at": now}], ensure_ascii=False)
 
 
 def pause_without_handler(unknown_after: float) -> float:

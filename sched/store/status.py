@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, get_args
 
+from rota.sched.base.durations import seconds_between
 from rota.sched.model.metrics import COUNTERS, Lag, last_hour, percentiles, run_seconds, totals
-from rota.sched.model.run import seconds_between
 from rota.sched.model.states import OUTCOMES
 
 if TYPE_CHECKING:

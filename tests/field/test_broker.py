@@ -182,7 +182,7 @@ def test_brk_09_a_worker_whose_broker_falls_silent_reports_it_and_reconnects(sto
 def test_brk_10_a_run_whose_connection_breaks_ends_once_and_its_second_delivery_is_settled(
     store_url, broker_url, tmp_path
 ):
-    """Without `self._messages.defer(...)` in `_explain` (workers/pipeline.py), the second delivery is never settled."""
+    """Without `self.messages.defer(...)` in `_explain` (workers/pipeline.py), the second delivery is never settled."""
     with Relay(broker_url) as relay, contextlib.closing(Field(store_url, broker_url, tmp_path)) as field:
         field.open("mended")
         field.start("scheduler")

@@ -91,7 +91,7 @@ def test_dly_04_delays_need_no_plugin():
 def test_dly_06_a_run_longer_than_the_brokers_ack_timeout_is_executed_once(make_rabbitmq, store_url, tmp_path):
     """A second worker runs the jobs for which the first one has no free slot.
 
-    Without `self.messages.defer(delivered, longest)` (workers/inbox/message_upkeep.py), the broker closes the channel and redelivers the message.
+    Without `self.defer(delivered, longest)` (workers/inbox/messages.py), the broker closes the channel and redelivers the message.
     """
     node = make_rabbitmq(configuration={"consumer_timeout": "20000"}, advanced={"channel_tick_interval": 1000})
     with closing(Field(store_url, node.url, tmp_path)) as field, Client.open(field.store) as client:
@@ -151,7 +151,7 @@ def test_dly_07_delays_longer_than_a_lease_cause_no_second_delivery(store_url, b
 
 def test_dly_10_retries_begin_at_their_planned_time(field):
     """They begin at the time in the ledger or a little later, because the ladder works in whole seconds, but never earlier.
-    Without `self._messages.defer(attempt.delivered, end.seconds)` (workers/pipeline.py), they begin when the reconciler finds them.
+    Without `self.messages.defer(attempt.delivered, end.seconds)` (workers/pipeline.py), they begin when the reconciler finds them.
     """
     field.start("scheduler")
     field.start("worker")

@@ -255,7 +255,7 @@ def test_lse_13_a_worker_cut_off_from_the_store_loses_its_runs_and_rejoins_under
 def test_lse_13_a_worker_that_cannot_renew_its_lease_returns_its_messages(field):
     """Another worker runs the jobs when the lease ends.
 
-    Without `self.pipeline.upkeep.return_waiting()` (workers/prefetch.py), they wait until the first worker reaches the store again.
+    Without `self.pipeline.messages.return_waiting()` (workers/prefetch.py), they wait until the first worker reaches the store again.
     """
     with Relay(field.store) as relay:
         field.open("mended")

@@ -80,7 +80,7 @@ def test_lod_01_a_change_of_the_jitter_or_the_expression_neither_drops_nor_doubl
 
 
 def test_lod_02_the_next_due_run_begins_as_soon_as_another_one_ends(field):
-    """300 runs share ten slots. Without `self._wake.set()` in `_free_slot` (workers/pipeline.py), a worker notices free slots
+    """300 runs share ten slots. Without `self.wake.set()` in `free` (workers/attempts/slots.py), a worker notices free slots
     only once a second.
     """
     field.start("scheduler")

@@ -26,7 +26,7 @@ def test_rty_01_rty_02_the_delay_is_capped_without_overflow_and_the_run_stays_va
 
 
 def test_rty_08_a_retry_waits_for_its_own_delay_and_not_for_the_jobs_delay_again(field):
-    """Each attempt has a new message. Without `self._messages.defer(attempt.delivered, end.seconds)` (workers/pipeline.py), there is
+    """Each attempt has a new message. Without `self.messages.defer(attempt.delivered, end.seconds)` (workers/pipeline.py), there is
     none, and the run waits for the reconciler.
     """
     field.start("scheduler")

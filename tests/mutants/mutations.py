@@ -29,7 +29,7 @@ CHANGES = "sched/store/common/changes.py"
 EDIT = "sched/timing/edit.py"
 SHARED = "sched/store/postgres/fragments.py"
 PIPELINE = "workers/pipeline.py"
-MESSAGE_UPKEEP = "workers/inbox/message_upkeep.py"
+MESSAGE_UPKEEP = "workers/inbox/messages.py"
 MESSAGES = "workers/inbox/messages.py"
 EVENTS = "sched/gateway/events.py"
 LANES = "sched/store/postgres/jobs/lanes.py"
@@ -159,7 +159,7 @@ MUTATIONS = (
             Edit(
                 PIPELINE,
                 "        self._explain(attempt.delivered, standing)",
-                "        self._messages.ack(attempt.delivered)",
+                "        self.messages.ack(attempt.delivered)",
             ),
         ),
         (UNIT_PIPELINE + "test_a_refused_end_defers_the_message_if_its_run_is_alive",),
@@ -167,11 +167,7 @@ MUTATIONS = (
     Mutation(
         "deferral-of-live-runs-is-acked",
         2,
-        (
-            Edit(
-                PIPELINE, "self._messages.defer(delivered, max(1.0, standing.seconds))", "self._messages.ack(delivered)"
-            ),
-        ),
+        (Edit(PIPELINE, "self.messages.defer(delivered, max(1.0, standing.seconds))", "self.messages.ack(delivered)"),),
         (UNIT_PIPELINE + "test_a_refused_end_defers_the_message_if_its_run_is_alive",),
     ),
     Mutation(
@@ -384,7 +380,7 @@ MUTATIONS = (
     Mutation(
         "unpacks-during-an-alarm",
         0,
-        (Edit(MESSAGE_UPKEEP, "publisher.up and not publisher.blocked", "True"),),
+        (Edit(MESSAGE_UPKEEP, "self.publisher.up and not self.publisher.blocked", "True"),),
         (UNIT_BUNDLES + "test_bundled_runs_stay_while_the_broker_blocks_publishers",),
     ),
     Mutation(

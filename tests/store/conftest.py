@@ -12,9 +12,9 @@ import psycopg
 import pytest
 from psycopg import sql
 from psycopg.types.json import Jsonb
+from rota.sched.base.durations import shifted
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.limits import NEVER
-from rota.sched.model.run import shifted
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import claim
 from rota.sched.store.postgres.jobs.lanes import START

@@ -2,11 +2,11 @@
 
 import pytest
 import sqlalchemy as sa
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.ids import new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.edits import Trigger
-from rota.sched.model.run import Run, shifted
+from rota.sched.model.run import Run
 from rota.sched.store.sql import tables as t
 from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Once, every

@@ -13,11 +13,10 @@ from rota.cli.web.server import console
 from rota.sched.base.ids import short
 from rota.sched.member.settings import Settings
 from rota.sched.member.trends import Trends
-from rota.sched.model.attempts import End
+from rota.sched.model.attempts import End, entry
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.run import entry
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.postgres.jobs import needs
 from rota.sched.store.views import RECENT

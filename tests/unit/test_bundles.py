@@ -173,9 +173,9 @@ async def test_a_run_that_continues_leaves_its_bundle_with_a_confirmed_message(k
 
 async def test_runs_that_wait_too_long_return_as_single_messages():
     worker = Worker([1, 2], [3])
-    worker.pipeline.upkeep.unpack(1000.0)
+    worker.pipeline.messages.unpack(1000.0)
     assert worker.pipeline.waiting == 3
-    worker.pipeline.upkeep.unpack(0.0)
+    worker.pipeline.messages.unpack(0.0)
     worker.publisher.answer(Publish.CONFIRMED)
     assert (numbers(worker.publisher.published), worker.consumer.settled) == ([[1], [2]], ["ack"])
     assert worker.pipeline.waiting == 1
@@ -183,7 +183,7 @@ async def test_runs_that_wait_too_long_return_as_single_messages():
 
 async def test_bundles_beyond_the_prefetch_return_as_they_came():
     worker = Worker([1, 2, 3], [4, 5])
-    worker.pipeline.upkeep.return_waiting("mail", keep=1)
+    worker.pipeline.messages.return_waiting("mail", keep=1)
     assert (worker.pipeline.waiting, worker.publisher.published, set(worker.consumer.settled)) == (3, [], {"nack"})
 
 
@@ -191,8 +191,8 @@ async def test_bundled_runs_stay_while_the_broker_blocks_publishers():
     worker = Worker([1, 2, 3])
     await worker.end_next("succeeded")
     worker.publisher.blocked = True
-    worker.pipeline.upkeep.unpack(0.0)
-    worker.pipeline.upkeep.return_waiting("mail")
+    worker.pipeline.messages.unpack(0.0)
+    worker.pipeline.messages.return_waiting("mail")
     assert (worker.pipeline.waiting, worker.publisher.published) == (2, [])
 
 

@@ -13,7 +13,8 @@ from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Begins, Standing
 from rota.workers import pipeline as module
-from rota.workers.inbox import message_upkeep
+from rota.workers.attempts import slots
+from rota.workers.inbox import messages
 from rota.workers.pipeline import DOUBT_SECONDS, Pipeline
 
 from tests.conftest import BOUND
@@ -84,7 +85,7 @@ class Bench:
 def clock(monkeypatch):
     """The pipeline's clock, moved by the test."""
     clock = SimpleNamespace(now=1000.0)
-    for each in (module, message_upkeep):
+    for each in (module, messages, slots):
         monkeypatch.setattr(each, "time", SimpleNamespace(monotonic=lambda: clock.now))
     return clock
 
@@ -147,7 +148,7 @@ async def test_messages_whose_begin_failed_are_returned(error):
     with pytest.raises(type(error)):
         await bench.begin(error)
     assert bench.pipeline.waiting == 1
-    bench.pipeline.upkeep.return_waiting()
+    bench.pipeline.messages.return_waiting()
     assert bench.consumer.settled == ["nack"]
 
 
@@ -165,7 +166,7 @@ async def test_a_drain_waits_for_a_begin_in_progress():
     bench.pipeline.put(bench.delivered)
     task = asyncio.create_task(bench.pipeline.begin_runs())
     await asyncio.wait_for(called.wait(), BOUND)
-    bench.pipeline.open = False
+    bench.pipeline.slots.open = False
     assert not bench.pipeline.idle
     answer.set()
     await until_async(lambda: not bench.pipeline._beginning.locked())
@@ -206,26 +207,26 @@ def test_runs_begin_before_a_slot_is_free_only_if_runs_are_short(clock, seconds,
         attempt = a_delivered_attempt()
         attempt.began = clock.now - seconds
         bench.run(attempt)
-        bench.pipeline._free_slots([attempt])
-    assert bench.pipeline.room() == room
+        bench.pipeline.slots.free([attempt])
+    assert bench.pipeline.slots.room() == room
 
 
 def test_a_worker_is_full_when_no_slot_has_been_free_for_a_while(clock):
     bench = Bench()
-    assert not bench.pipeline.full(0.5)
+    assert not bench.pipeline.slots.full(0.5)
     for _ in range(4):
         busy = a_delivered_attempt()
         bench.run(busy)
-    assert bench.pipeline.full(0.5)
-    bench.pipeline._free_slots([busy])
+    assert bench.pipeline.slots.full(0.5)
+    bench.pipeline.slots.free([busy])
     bench.run(busy)
-    assert not bench.pipeline.full(0.5), "a slot has just changed hands"
+    assert not bench.pipeline.slots.full(0.5), "a slot has just changed hands"
 
 
 def test_nothing_begins_without_a_lease():
     bench = Bench()
     bench.trust.valid = False
-    assert bench.pipeline.room() == 0
+    assert bench.pipeline.slots.room() == 0
 
 
 # From the end of a handler to the acknowledgement.
@@ -348,7 +349,7 @@ async def test_the_end_of_a_locked_run_takes_no_slot_and_is_sent_until_it_is_sto
     ending = asyncio.create_task(bench.pipeline.end_runs())
     bench.pipeline._end(bench.attempt, bench.attempt.end("succeeded"))
     await until_async(lambda: len(bench.link.sent) > 1)
-    assert (bench.consumer.settled, bench.pipeline.room(), bench.pipeline.idle) == ([], 4, False)
+    assert (bench.consumer.settled, bench.pipeline.slots.room(), bench.pipeline.idle) == ([], 4, False)
     bench.link.answers["settle"] = {}
     await until_async(lambda: bench.pipeline.idle)
     ending.cancel()
@@ -373,8 +374,8 @@ async def test_a_run_released_after_its_message_was_replaced_is_published_again_
     """The replacement is delayed for minutes, and the original is acknowledged and cannot be returned."""
     bench = Bench()
     bench.run(bench.attempt)
-    bench.pipeline.upkeep.replace_old_messages()
-    bench.pipeline.upkeep.replace_old_messages()
+    bench.pipeline.messages.replace_old(bench.pipeline.running.values(), bench.pipeline.settings.longest_hold)
+    bench.pipeline.messages.replace_old(bench.pipeline.running.values(), bench.pipeline.settings.longest_hold)
     bench.publisher.answer(Publish.CONFIRMED)
     await bench.end("release")
     assert bench.consumer.settled == ["ack"]

@@ -49,9 +49,8 @@ class Bench:
             receive=None,
             begun=Counter(),
             bundle_size={},
-            stirred=asyncio.Event(),
-            full=lambda _: self.full,
-            upkeep=SimpleNamespace(
+            slots=SimpleNamespace(stirred=asyncio.Event(), full=lambda _: self.full),
+            messages=SimpleNamespace(
                 unpack=lambda _: None,
                 return_waiting=lambda queue=None, keep=0: self.calls.append(("return", queue, keep)),
             ),
@@ -93,7 +92,7 @@ async def test_a_full_worker_returns_waiting_messages_and_consumes_one_at_a_time
 
 async def test_a_worker_unpacks_bundles_that_have_waited_and_all_of_them_if_it_is_full():
     bench, ages = Bench(), []
-    bench.pipeline.upkeep.unpack = ages.append
+    bench.pipeline.messages.unpack = ages.append
     for full in (False, True):
         await bench.prefetch._adapt(full=full)
     assert ages == [UNPACK_SECONDS, 0.0]

@@ -13,10 +13,10 @@ from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
 from rota.sched.base.masks import mask_text
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze, UnknownArgument
-from rota.sched.model.attempts import NO_RESULT, SPOILED, End
+from rota.sched.model.attempts import NO_RESULT, SPOILED, End, entry
 from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry
-from rota.sched.model.run import entry, pause_without_handler
+from rota.sched.model.run import pause_without_handler
 from rota.workers.attempts import results
 
 if TYPE_CHECKING:

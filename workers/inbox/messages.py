@@ -7,6 +7,7 @@ own. If the broker delivers a bundle again, the store decides about each run, as
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import time
 from collections import Counter, defaultdict, deque
@@ -24,7 +25,9 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.protocol import Consumer, Publisher
     from rota.sched.member.stats import Stats
-    from rota.workers.attempts.attempt import DeliveredRun
+    from rota.workers.attempts.attempt import Attempt, DeliveredRun
+
+log = logging.getLogger("rota.workers.pipeline")  # users configure this name
 
 AWAIT_SECONDS = 1.0
 """The longest time that other queues wait for the next message of a queue whose turn has come."""
@@ -32,11 +35,12 @@ AWAIT_SECONDS = 1.0
 
 @dataclass(eq=False)
 class Messages:
-    """Acknowledges, returns and defers the deliveries of a worker."""
+    """Acknowledges, returns and defers the deliveries of a worker. `inbox` has those that wait for a slot."""
 
     consumer: Consumer
     publisher: Publisher
     stats: Stats
+    inbox: FairQueue
 
     def __post_init__(self) -> None:
         self.deferring: set[DeliveredRun] = set()
@@ -99,6 +103,45 @@ class Messages:
         if outcome is Publish.CONFIRMED:
             self.ack(delivered)
 
+    # A worker gives up a message that is too old for the broker, or that another worker could run sooner.
+
+    def replace_old(self, running: Iterable[Attempt], longest: float) -> None:
+        """Replaces the messages of long runs by copies in the delay ladder, because the broker limits the time without an ack.
+
+        Messages that have waited for a slot for this time return to their queues.
+
+        longest: the longest time that a message may stay without an ack, in seconds.
+        """
+        before = time.monotonic() - 0.75 * longest  # the rest is enough until the next call
+        self.give_back(self.inbox.drop(lambda delivered: delivered.arrived < before))
+        for delivered in [attempt.delivered for attempt in running]:
+            if delivered.delivery is not None and delivered.arrived < before and self.owns(delivered):
+                log.info("run %s is still running: replacing its message by a copy in the delay ladder", delivered.key)
+                delivered.arrived = time.monotonic()
+                self.defer(delivered, longest)
+
+    def return_waiting(self, queue: str | None = None, keep: int = 0) -> None:
+        """Returns the waiting messages of a queue to the broker, except the first `keep`. Without a queue, returns all."""
+        runs = self.inbox.shorten(queue, keep) if queue else self.inbox.drop(lambda _: True)
+        if queue and not self._can_publish:  # a part of a bundle cannot leave now, but it can still run here
+            self.inbox.put_back(delivered for delivered in runs if delivered.bundle)
+            runs = [delivered for delivered in runs if not delivered.bundle]
+        self.give_back(runs)
+
+    def unpack(self, seconds: float) -> None:
+        """Publishes bundled runs one by one if they have waited here for this long, so that other workers can share them."""
+        before = time.monotonic() - seconds
+        if self._can_publish:
+            for delivered in self.inbox.drop(
+                lambda delivered: delivered.bundle is not None and delivered.arrived <= before
+            ):
+                if self.owns(delivered):
+                    self.defer(delivered, None)
+
+    @property
+    def _can_publish(self) -> bool:
+        return self.publisher.up and not self.publisher.blocked
+
 
 class FairQueue:
     """Deliveries that wait for a slot. They leave first in, first out within a queue, and round robin between queues."""
@@ -148,7 +191,7 @@ class FairQueue:
 
 
 class WeightedQueue(FairQueue):
-    """Deliveries that wait for a slot, and leave by the weights of their queues (`turns.py`)."""
+    """Deliveries that wait for a slot, and leave by the weights of their queues (`weights.py`)."""
 
     def __init__(self, weights: Mapping[str, int]) -> None:
         super().__init__()

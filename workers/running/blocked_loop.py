@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import RotaError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.member.heartbeat import Heartbeat, stack
-from rota.sched.model.run import entry
+from rota.sched.model.attempts import entry
 from rota.workers.attempts.judge_attempt import describe
 from rota.workers.runtime.event_loop import variables_in
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.base.durations import duration_text
+from rota.sched.base.durations import duration_text, seconds_between, shifted
 from rota.sched.client.explain.reasons import Reason, job_name, run_id, run_text, span_text, time_text
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.attempts import is_spoiled
 from rota.sched.model.backfill import pause_at, times_since
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.run import seconds_between, shifted
 from rota.sched.timing.plan import series_end
 
 if TYPE_CHECKING:

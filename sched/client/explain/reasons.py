@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from rota.sched.base.durations import rough_text
+from rota.sched.base.durations import rough_text, seconds_between
 from rota.sched.base.ids import short
-from rota.sched.model.run import seconds_between
 from rota.sched.store.status import DEGRADED
 
 if TYPE_CHECKING:

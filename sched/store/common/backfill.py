@@ -11,13 +11,12 @@ from datetime import datetime
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import NotFound, Refused
 from rota.sched.base.ids import RunKey, short
 from rota.sched.model import backfill as rules
 from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled
 from rota.sched.model.declared_schedules import stored_schedule
-from rota.sched.model.run import shifted
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import Finding, find_job
 from rota.sched.store.optional import Backfilling

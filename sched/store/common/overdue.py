@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
+from rota.sched.base.durations import shifted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import short
 from rota.sched.model.expect import Expected, expected, overdue_text
 from rota.sched.model.policy import positive
-from rota.sched.model.run import shifted
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

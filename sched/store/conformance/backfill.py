@@ -7,13 +7,13 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.limits import SetLimit
 from rota.sched.model.policy import NO_POLICY, Policy, policy
-from rota.sched.model.run import shifted
 from rota.sched.store.common.backfill import next_batch
 from rota.sched.store.optional import Backfilling, lacks
 from rota.sched.timing.plan import series_end

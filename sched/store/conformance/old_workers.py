@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from rota.sched.model.attempts import End
+from rota.sched.model.attempts import End, entry
 from rota.sched.model.limits import SetLimit
-from rota.sched.model.run import entry
 
 if TYPE_CHECKING:
     from rota.sched.store.conformance.testbed import House

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import sqlalchemy as sa
-from rota.sched.model.run import shifted
+from rota.sched.base.durations import shifted
 from rota.sched.store.conformance.testbed import House
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore

@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model import dead
-from rota.sched.model.attempts import NO_RESULT, SPOILED, Death
+from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
-from rota.sched.model.run import KEPT
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
 
 if TYPE_CHECKING:

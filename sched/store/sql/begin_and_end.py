@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
+from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Begins, End, Standing
-from rota.sched.model.run import Run, pause_without_handler, shifted, unknown_to_worker, with_limits
+from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.store.sql import checkpoints
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base

@@ -7,11 +7,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import FORMER_SECONDS
 from rota.sched.model.needs import NEVER
-from rota.sched.model.run import claimed, never_ran, shifted
+from rota.sched.model.run import claimed, never_ran
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base

@@ -8,8 +8,9 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import NAME, RunKey
-from rota.sched.model.run import Run, claimed, seconds_between
+from rota.sched.model.run import Run, claimed
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import sqlalchemy as sa
+from rota.sched.base.durations import shifted
 from rota.sched.model.planning import retimed
-from rota.sched.model.run import STEP_SECONDS, shifted
+from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base import storable
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.access import covered
 from rota.sched.model.dead import has_cause, mentions
 from rota.sched.model.filters import RUN_FILTERS, escaped, has_args
 from rota.sched.model.job import INHERITED
 from rota.sched.model.names import split_handler
 from rota.sched.model.on_dead import job_for
-from rota.sched.model.run import Run, shifted
+from rota.sched.model.run import Run
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t

@@ -7,11 +7,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
-from rota.sched.model.run import Run, claimed, expiry, never_ran, shifted
+from rota.sched.model.run import Run, claimed, expiry, never_ran
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.claim import DUE, FREE_SCHEDULES, GOING

@@ -8,8 +8,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
+from rota.sched.base.durations import shifted
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
-from rota.sched.model.run import shifted
 from rota.sched.store.common.limits.declarations import announce_handlers
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t

@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, cast
 
 import sqlalchemy as sa
-from rota.sched.base.durations import count_text
+from rota.sched.base.durations import count_text, shifted
 from rota.sched.model.job import KEY_RECHECK_SECONDS
-from rota.sched.model.run import shifted
 from rota.sched.store.common.waiters import forget_edges, settle_all
 from rota.sched.store.sql import checkpoints
 from rota.sched.store.sql import tables as t

@@ -13,10 +13,9 @@ from pathlib import Path
 from typing import Any
 
 import sqlalchemy as sa
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.access import Right
-from rota.sched.model.run import shifted
 from rota.sched.store.common.stop_for_upgrade import refuse_if_live
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import CLOCKS

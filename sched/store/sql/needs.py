@@ -8,9 +8,9 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge, is_waiting
-from rota.sched.model.run import seconds_between, shifted
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base

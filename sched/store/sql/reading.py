@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base import storable
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, seconds_between, shifted
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
-from rota.sched.model.run import seconds_between, shifted
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.common.find_job import find_job

@@ -6,12 +6,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
-from rota.sched.base.durations import rfc3339
+from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.access import Sender
 from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, repetition
 from rota.sched.model.needs import NEVER
 from rota.sched.model.planning import first_due
-from rota.sched.model.run import shifted
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t

@@ -6,7 +6,8 @@ from collections import Counter, defaultdict
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
-from rota.sched.model.run import STEP_SECONDS, seconds_between, shifted
+from rota.sched.base.durations import seconds_between, shifted
+from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.limits.declarations import settle_limits
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base

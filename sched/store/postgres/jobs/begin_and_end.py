@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, partition_of
-from rota.sched.model.attempts import NO_RESULT, Begins, Begun, End, Standing
+from rota.sched.model.attempts import KEPT, NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
-from rota.sched.model.run import KEPT, pause_without_handler, unknown_to_worker
+from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (

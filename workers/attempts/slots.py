@@ -1,0 +1,90 @@
+"""Counts the attempts of a worker, and decides how many runs may begin."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections import deque
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rota.workers.runtime.garbage import Threshold
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.member.heartbeat import Trust
+    from rota.workers.attempts.attempt import Attempt
+
+BATCH = 500
+"""The largest number of runs in one statement."""
+
+
+@dataclass(eq=False)
+class Slots:
+    """An attempt takes a slot from its begin until its end is stored.
+
+    spared: returns the number of attempts that wait for their writes, and take no slot.
+    wake: is set when a slot becomes free.
+    """
+
+    concurrency: int
+    trust: Trust
+    spared: Callable[[], int]
+    wake: asyncio.Event
+
+    def __post_init__(self) -> None:
+        self.open = True
+        """Whether runs may begin. A drain sets this to False."""
+        self.running: dict[tuple[RunKey, int], Attempt] = {}
+        self.locked: set[Attempt] = set()
+        """The attempts whose ends wait in the outbox for another transaction. They take no slot."""
+        self.stirred = asyncio.Event()
+        """Set when a run begins, ends, or has to wait for a slot. `Prefetch` clears it."""
+        self._moved = -math.inf
+        """The time when a run last began or ended."""
+        self._short: deque[float] = deque()
+        """The times when short runs ended within the last 0.1 s. The same number of runs may begin before slots are free."""
+        self._threshold = Threshold()
+
+    def room(self) -> int:
+        """The number of runs that may begin now."""
+        if not (self.open and self.trust.valid):
+            return 0
+        now = time.monotonic()
+        while self._short and self._short[0] < now - 0.1:
+            self._short.popleft()
+        self._threshold.follow(len(self._short))
+        spared = len(self.locked) + self.spared()
+        return min(BATCH, max(0, self.concurrency + len(self._short) + spared - len(self.running)))
+
+    def worth_beginning(self) -> int:
+        """The room, or 0 while it is so small that it should grow first. All slots are busy then, and runs that have begun wait for them."""
+        room = self.room()
+        return room if room >= min(len(self._short) // 2, BATCH // 5) else 0
+
+    def full(self, seconds: float) -> bool:
+        """Whether all slots are busy, and no run has begun or ended for this many seconds."""
+        return self.trust.valid and not self.room() and time.monotonic() - self._moved >= seconds
+
+    def fill(self, attempts: list[Attempt]) -> None:
+        self.running.update({(each.run.key, each.run.fence): each for each in attempts})
+        self._stir(time.monotonic())
+
+    def free(self, attempts: list[Attempt]) -> None:
+        self.locked.difference_update(attempts)
+        if freed := [each for each in attempts if self.running.pop((each.run.key, each.run.fence), None)]:
+            now = time.monotonic()
+            self._short.extend([now for each in freed if now - each.began < 1.0 and not each.released])
+            self._stir(now)
+            self.wake.set()
+
+    def _stir(self, now: float) -> None:
+        self._moved = now
+        self.stirred.set()
+
+    def close(self) -> None:
+        self.open = False
+        self._threshold.follow(0)
