@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 
 _RENAMED = {
     "sched.base.duration_syntax": "sched.base.durations",
+    "sched.base.formats": "sched.base.json_schema",
     "sched.client.dead": "sched.client.redrive",
     "sched.client.declared": "sched.client.apply",
     "sched.client.explain_live": "sched.client.explain.live",
@@ -20,6 +21,7 @@ _RENAMED = {
     "sched.client.explain.ended": "sched.client.explain.ended",
     "sched.client.targets": "sched.client.show",
     "sched.client.waiting": "sched.client.wait",
+    "sched.handlers.unannotated_args": "sched.handlers.signature",
     "sched.model.causes": "sched.model.dead",
     "sched.model.family": "sched.model.job_graph",
     "sched.model.figures": "sched.model.metrics",

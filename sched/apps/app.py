@@ -6,29 +6,23 @@ An App does no I/O and reads no environment variables. A worker loads it by `mod
 from __future__ import annotations
 
 import inspect
+import uuid
+from contextlib import suppress
 from functools import partial, wraps
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    Concatenate,
-    ParamSpec,
-    Protocol,
-    TypedDict,
-    TypeVar,
-    Unpack,
-    overload,
-)
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypedDict, TypeVar, Unpack, overload
+from weakref import WeakValueDictionary
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.urls import check_url
 from rota.sched.base.weights import check_weights
-from rota.sched.handlers import copied_calls
-from rota.sched.handlers.callables import declared
+from rota.sched.handlers.callables import innermost
 from rota.sched.handlers.discovery import import_package, qualified_name
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.handlers.hooks import Hook, submit_hook
+from rota.sched.model.job import Call
 from rota.sched.model.policy import Retry, positive
 from rota.sched.model.request import Submission, new_job
 from rota.sched.timing.schedule import Schedule
@@ -39,7 +33,7 @@ if TYPE_CHECKING:
 
     from rota.sched.client.client import AsyncClient, Client
     from rota.sched.handlers.context import Context
-    from rota.sched.model.job import Call, OnConflict
+    from rota.sched.model.job import OnConflict
     from rota.sched.model.policy import Duration
 
     SubmitHook = Callable[[Call], Mapping[str, Any] | None]
@@ -49,6 +43,9 @@ R = TypeVar("R")
 RunHook = TypeVar("RunHook", bound="Callable[[Context], Iterator[None] | AsyncIterator[None]]")
 SubmitHookT = TypeVar("SubmitHookT", bound="SubmitHook")
 WorkerHook = TypeVar("WorkerHook", bound="Callable[[], Iterator[None] | AsyncIterator[None]]")
+
+_APPS: WeakValueDictionary[str, App] = WeakValueDictionary()
+"""Each app by its token, which stands for it in this process and its forks."""
 
 
 class _Decorator(Protocol):
@@ -133,7 +130,8 @@ class App:
         self.store = store if store is None or callable(store) else check_url(store, name)
         self.qualified, self.inherit_tenant = qualified, inherit_tenant
         self.weights = {} if weights is None else check_weights(weights)
-        self._token = copied_calls.register(self)
+        self._token = uuid.uuid4().hex
+        _APPS[self._token] = self
         self.dead_handler: Handler[..., Any] | None = None
         self.submit_hooks: list[SubmitHook] = []
         self._packages: list[tuple[str, tuple[str, ...] | None]] = []
@@ -145,7 +143,7 @@ class App:
     def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]:
         handler, own = self.handlers.get(call.handler), bool(self.store or self.submit_hooks)
         module = handler and getattr(handler.function, "__module__", None)
-        return copied_calls.restored, (self._token, self.name, module, (call.handler, call.args, call.queue), own)
+        return _restored, (self._token, self.name, module, (call.handler, call.args, call.queue), own)
 
     def __repr__(self) -> str:
         return f"<App {self.name}: {len(self.handlers)} handlers>"
@@ -340,7 +338,7 @@ class App:
         hook = next((each.name for each in self.run_hooks if each.is_async), None)
         for handler in self.handlers.values() if hook else ():
             # The hook needs the event loop, so a plain decorator above `async def` has to run there, too.
-            handler.is_async = handler.is_async or inspect.iscoroutinefunction(declared(handler.function))
+            handler.is_async = handler.is_async or inspect.iscoroutinefunction(innermost(handler.function))
             if not handler.is_async:
                 raise UsageError(
                     f"hook {hook} is async and cannot run around handler {handler.name}, which is not: "
@@ -372,3 +370,31 @@ class App:
         every_option: Any = options if expect is None else {**options, "expect": expect}
         new_job(call, when, name=name, **every_option)  # checks everything
         self.schedules[name] = NamedSchedule(call, when, name, **every_option)
+
+
+def _restored(
+    token: str,
+    name: str,
+    module: str | None,
+    fields: tuple[str, dict[str, Any], str | None],
+    own: bool,  # noqa: FBT001 - pickle passes it by position
+) -> Call:
+    """Returns a copied or pickled call with its app, which decides its store and its `on_submit` hooks.
+
+    Another process imports the module of the handler, and finds the app by its name.
+
+    own: the call would do something else without its app.
+    """
+    app = _APPS.get(token)
+    if app is None:
+        with suppress(ModuleNotFoundError):
+            import_module(module or "rota")
+        app = next(
+            (each for each in reversed([*_APPS.values()]) if each.name == name and fields[0] in each.handlers), None
+        )
+    if app is None and own:
+        raise UsageError(
+            f"the call of {fields[0]} belongs to app {name}, which has its own store or hooks: import that app before you load the call"
+        )
+    handler = app.handlers.get(fields[0]) if app else None
+    return Call(*fields).of(app, handler.returns if handler else None)

@@ -5,9 +5,7 @@ from __future__ import annotations
 import importlib
 import sys
 import traceback
-from typing import (
-    TYPE_CHECKING,
-)
+from typing import TYPE_CHECKING
 
 from rota.sched.apps.app import App
 from rota.sched.apps.several_apps import together

@@ -13,12 +13,13 @@ import math
 import operator
 import re
 import sys
+from datetime import date, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import check_storable, quoted
+from rota.sched.base.durations import instant
 from rota.sched.base.errors import UsageError
-from rota.sched.base.formats import FORMATS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -94,6 +95,52 @@ def as_json(value: Any, path: str) -> Any:
     return value
 
 
+class Format(NamedTuple):
+    """A format of text, such as a date, a UUID or a decimal.
+
+    words: a description with an example, for messages.
+    pattern: a regular expression for the whole text.
+    read: a function that raises UsageError or ValueError for texts such as '2026-02-30'.
+    """
+
+    words: str
+    pattern: str
+    read: Callable[[str], object] = str
+
+    def has(self, text: str) -> bool:
+        if not re.fullmatch(self.pattern, text, re.ASCII):
+            return False
+        try:
+            self.read(text)
+        except (UsageError, ValueError):
+            return False
+        return True
+
+
+_INSTANT = r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:[0-5]\d(\.\d{1,6})?)?([Zz]|[+-]\d\d:?\d\d)"
+"""Narrower than `instant`: a handler's argument has to arrive unchanged."""
+_DAYS = r"([0-2]?\d{1,6}Y)?(\d{1,6}W)?(\d{1,8}D)?"
+_HOURS = r"(\d{1,8}H)?(\d{1,8}M)?(\d{1,8}(\.\d{1,6})?S)?"
+
+FORMATS = {
+    "date-time": Format(
+        "a time with its offset, such as '2026-12-01T09:00:00+01:00'", _INSTANT, lambda x: instant(x, "")
+    ),
+    "date": Format("a date, such as '2026-12-01'", r"\d{4}-\d\d-\d\d", date.fromisoformat),
+    "time": Format(
+        "a time of day, such as '09:00'", r"\d\d:\d\d(:\d\d(\.\d{1,6})?)?(Z|[+-]\d\d:\d\d)?", time.fromisoformat
+    ),
+    "duration": Format(
+        "an ISO 8601 duration, such as 'PT90S' or 'P1DT12H'", rf"[+-]?P(?=\d|T\d){_DAYS}(T(?=\d){_HOURS})?"
+    ),
+    "uuid": Format(
+        "a UUID, such as '0199c1d2-7b31-7c0e-8000-000000000001'", r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
+    ),
+    "decimal": Format("a number as text, such as '19.90'", r"[+-]?\d+(\.\d+)?([eE][+-]?\d{1,6})?"),
+}
+"""The formats that Rota checks, by their names in JSON Schema. `decimal` is Rota's own."""
+
+
 def _is_number(value: object) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool)
 
@@ -133,7 +180,7 @@ def _listed(kinds: str | list[str]) -> list[str]:
 
 
 def _fits(keyword: str, wanted: Any, value: Any) -> bool:
-    """Whether a value satisfies one keyword of its schema. `_members` handles the keywords about members."""
+    """Whether a value satisfies one keyword of its schema. `_parts` handles the keywords about members."""
     if keyword == "type":
         return any(_KINDS[kind][1](value) for kind in _listed(wanted))
     if keyword in _BOUNDS:
@@ -200,7 +247,7 @@ def fault(schema: Mapping[str, Any], value: Any) -> Fault | None:
         return fault(schema["then"], value)
     if isinstance(value, dict) and schema.get("additionalProperties") is False and any(_unknown(schema, value)):
         return Fault((), "additionalProperties", schema, value)
-    for step, inner, member in _members(schema, value):
+    for step, inner, member in _parts(schema, value):
         found = fault(inner, member)
         if found is not None:
             return found._replace(steps=(step, *found.steps))
@@ -221,7 +268,7 @@ def rounded(schema: Mapping[str, Any], value: Any) -> Fault | None:
         return Fault((), "rounded", schema, value)
     if schema.get("type") == "number" and isinstance(value, int) and not _is_float(value):
         return Fault((), "rounded", schema, value)
-    for step, inner, member in _members(schema, value):
+    for step, inner, member in _parts(schema, value):
         if (found := rounded(inner, member)) is not None:
             return found._replace(steps=(step, *found.steps))
     return None
@@ -263,7 +310,7 @@ def _unknown(schema: Mapping[str, Any], value: Mapping[str, Any]) -> Iterator[st
     return (str(name) for name in value if name not in schema.get("properties", ()) and name != UNSET)
 
 
-def _members(schema: Mapping[str, Any], value: Any) -> Iterator[tuple[str | int, Mapping[str, Any], Any]]:
+def _parts(schema: Mapping[str, Any], value: Any) -> Iterator[tuple[str | int, Mapping[str, Any], Any]]:
     """Yields the members of a value that have a schema: the step to the member, its schema, and the member."""
     if isinstance(value, dict):
         known, others = schema.get("properties", {}), schema.get("additionalProperties")

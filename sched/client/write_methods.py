@@ -13,7 +13,7 @@ from rota.sched.client.cancel import cancelling
 from rota.sched.client.redrive import discarding, how_to_redrive, redriving, selecting, why_discarded
 from rota.sched.client.retry import retrying
 from rota.sched.client.show import named
-from rota.sched.handlers.unannotated_args import by_name
+from rota.sched.handlers.signature import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.backfill import Backfill
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update

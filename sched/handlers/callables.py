@@ -18,11 +18,11 @@ def called(function: Any) -> Any:
     return method if inspect.isfunction(method) and not inspect.iscoroutinefunction(function) else function
 
 
-def declared(function: Any) -> Any:
+def innermost(function: Any) -> Any:
     """The function that has the parameters and their annotations. It is below all decorators that use `functools.wraps`."""
     function = inspect.unwrap(function)
     inner = function.func if isinstance(function, partial) else called(function)
-    return function if inner is function else declared(inner)
+    return function if inner is function else innermost(inner)
 
 
 def name_of(function: Callable[..., Any]) -> str:

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from pydantic import TypeAdapter, ValidationError
 from pydantic.errors import PydanticUndefinedAnnotation, PydanticUserError
 from pydantic.json_schema import GenerateJsonSchema
-from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import UNSET, as_json, fault, linked, rounded
@@ -24,7 +23,7 @@ from rota.sched.base.storable import loads
 from rota.sched.handlers.round_trip import TIMES, has_fields, loses, same
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
+    from collections.abc import Iterator
 
     from pydantic.json_schema import JsonSchemaValue
     from rota.sched.base.json_schema import Fault
@@ -186,58 +185,6 @@ class Converter:
     def _flat(self, value: Any) -> Any:
         """Returns a value with its objects as dictionaries."""
         return self._adapter.dump_python(value, warnings=False, serialize_as_any=True)
-
-
-class Conversion:
-    """Converts the arguments of one handler that have other types than JSON.
-
-    hints: the annotations of these arguments, by name.
-    optional: the arguments that have a default. If JSON cannot express the annotation of one, it is not converted.
-    parameter: returns the name of the parameter that takes an argument. They differ for `**more`.
-    schemas: their JSON Schemas, by name.
-    definitions: the schemas to which these refer, for `$defs`.
-    """
-
-    def __init__(
-        self, hints: Mapping[str, Any], handler: str, optional: Collection[str], parameter: Callable[[str], str]
-    ) -> None:
-        self._handler = handler
-        self._parameter = parameter
-        self._converters: dict[str, Converter] = {}
-        self.schemas: dict[str, dict[str, Any]] = {name: {} for name in hints}
-        self.definitions: dict[str, Any] = {}
-        for name, hint in hints.items():
-            try:
-                self._converters[name] = converter = Converter(hint, name)
-            except UsageError as error:
-                where = f"handler {handler}: parameter {name!r}"
-                if name not in optional:
-                    raise UsageError(f"{where} is annotated with {error}") from error.__cause__
-                deprecation.warn(where, f"it is annotated with {error}")
-            else:
-                self.schemas[name] = converter.schema
-                self.definitions |= converter.definitions
-
-    def dump(self, args: Mapping[str, Any]) -> dict[str, Any]:
-        """Returns the arguments as JSON. Raises UsageError for a value that JSON cannot express."""
-        return {**args, **{name: each.dump_argument(args[name], path) for name, each, path in self._converted(args)}}
-
-    def load(self, args: Mapping[str, Any]) -> dict[str, Any]:
-        """Returns the arguments as the handler receives them. Raises UsageError for a value that its annotation does not accept."""
-        return {**args, **{name: each.load(args[name], path) for name, each, path in self._converted(args)}}
-
-    def check(self, given: Mapping[str, Any], dumped: Mapping[str, Any]) -> None:
-        """Raises UsageError if the worker could not load an argument, or would load another value than the given one."""
-        for name, each, path in self._converted(given):
-            each.check(given[name], dumped[name], path)
-
-    def __contains__(self, parameter: str) -> bool:
-        return parameter in self._converters
-
-    def _converted(self, args: Mapping[str, Any]) -> Iterator[tuple[str, Converter, str]]:
-        for name in args:
-            if converter := self._converters.get(self._parameter(name)):
-                yield name, converter, f"argument {self._handler}.{name}"
 
 
 def by_class(value: Any, path: str) -> Any:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import name_of_path
-from rota.sched.handlers.callables import declared, name_of
+from rota.sched.handlers.callables import innermost, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
@@ -54,7 +54,7 @@ def _below(package: str, folders: Iterable[str]) -> Iterator[str]:
 
 def qualified_name(function: Callable[..., Any]) -> str:
     """The name of a function with its module, as a handler's name. A script has the name by which a worker would import it."""
-    module = getattr(declared(function), "__module__", None) or type(function).__module__
+    module = getattr(innermost(function), "__module__", None) or type(function).__module__
     if module in {"__main__", "__mp_main__"}:
         script = sys.modules[module]
         module = script.__spec__.name if script.__spec__ else Path(getattr(script, "__file__", module)).stem

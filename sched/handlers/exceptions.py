@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import (
-    TYPE_CHECKING,
-    Literal,
-)
+from typing import TYPE_CHECKING, Literal
 
 from rota.sched.base import durations
 from rota.sched.base.arguments import quoted

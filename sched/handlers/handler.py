@@ -5,38 +5,18 @@ from __future__ import annotations
 import inspect
 import json
 from contextlib import suppress
-from functools import partial, update_wrapper
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    Generic,
-    Literal,
-    ParamSpec,
-    Protocol,
-    TypedDict,
-    TypeVar,
-)
+from functools import update_wrapper
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, TypedDict, TypeVar
 
 from rota.sched.base import storable
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
-from rota.sched.base.json_schema import as_json, linked
+from rota.sched.base.json_schema import as_json
 from rota.sched.handlers.callables import called, name_of
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.handlers.returns import Returns
-from rota.sched.handlers.signature import (
-    PlainArguments,
-    args_schema,
-    bind,
-    check_args,
-    check_plain,
-    conversion,
-    parameters,
-    quick_check,
-    simple_types,
-    wants_context,
-)
+from rota.sched.handlers.signature import Arguments, wants_context
 from rota.sched.model.job import Call, Origin
 from rota.sched.model.limits import Limit
 from rota.sched.model.on_dead import DeadRun
@@ -103,16 +83,11 @@ class Handler(Generic[P, R]):
         self.is_async = inspect.iscoroutinefunction(called(function))
         """Whether a worker calls the function in its event loop, and not in a thread."""
         self._wants_context = wants_context(function)
-        self._signature = _without_resources(function, parameters(function, name), name)
-        self._conversion = conversion(function, self._signature, name)
-        self.schema = args_schema(function, self._signature, self._conversion)
-        self._surely_valid = quick_check(self.schema)
-        self._simple = simple_types(self.schema) if self._conversion is None else {}
-        self._accepted = linked(self.schema)
-        self._plain = PlainArguments(function, self._signature, name, self._conversion)
+        self._arguments = Arguments(function, name)
+        self.schema = self._arguments.schema
         self.returns = Returns(function, self.name)
         if limit is not None:
-            _check_limit(limit, name, self._signature)
+            _check_limit(limit, name, self._arguments.signature)
 
     @property
     def options(self) -> dict[str, Any]:
@@ -124,11 +99,12 @@ class Handler(Generic[P, R]):
 
     def _as_on_dead(self) -> dict[str, str]:
         """Says how a store makes a job of this handler from a death. Raises UsageError if it does not take a `DeadRun`."""
-        first = next(iter(self._signature.parameters), "")
+        first = next(iter(self._arguments.signature.parameters), "")
         example: dict[str, Any] = {"job_id": "", "handler": "", "queue": "", "tenant": None, "args": {}, "reason": ""}
         example |= dict.fromkeys(("scheduled_for", "died_at"), "2000-01-01T00:00:00Z")
         with suppress(NoRetry, UnknownArgument):
-            if set(self.schema["required"]) <= {first} and isinstance(self._load({first: example})[first], DeadRun):
+            only = set(self.schema["required"]) <= {first}
+            if only and isinstance(self._arguments.load({first: example})[first], DeadRun):
                 return {"handler": self.name, "queue": self.queue, "parameter": first}
         raise UsageError(
             f"handler {self.name} cannot be an on_dead: give it one parameter for the run, "
@@ -138,7 +114,7 @@ class Handler(Generic[P, R]):
     @property
     def default_key(self) -> str | None:
         """The key of a run that leaves out the argument by which the handler's limit counts. None if it has no default as JSON."""
-        parameter = self._signature.parameters.get((self.limit and self.limit.key) or "")
+        parameter = self._arguments.signature.parameters.get((self.limit and self.limit.key) or "")
         if (
             parameter is None
             or parameter.name == "tenant"
@@ -162,15 +138,8 @@ class Handler(Generic[P, R]):
         Takes the arguments of the function, without the context. Raises UsageError if they do not match the function's signature,
         or would not reach it unchanged.
         """
-        if not args and self._conversion is None and self._surely_valid(kwargs):
-            return Call(self.name, kwargs, self.queue).of(self.app, self.returns)
-        given = bind(self._signature, self.name, args, kwargs)
-        values = given if self._conversion is None else self._conversion.dump(given)
-        check_plain(self.function, self._signature, self.name, values)
-        check_args(self._accepted, values, self.name, exact=False)  # the next steps compare the numbers
-        if self._conversion is not None:
-            self._conversion.check(given, values)
-        return Call(self.name, self._plain.dump(values), self.queue).of(self.app, self.returns)
+        values = kwargs if not args and self._arguments.surely_valid(kwargs) else self._arguments.dump(args, kwargs)
+        return Call(self.name, values, self.queue).of(self.app, self.returns)
 
     def invoke(self, ctx: Context, args: dict[str, Any]) -> Any:
         """Calls the function with the arguments of a job, and with the context if its first parameter is one.
@@ -178,8 +147,8 @@ class Handler(Generic[P, R]):
         Raises UnknownArgument for an argument or value that the signature does not take, and NoRetry if an argument is missing.
         """
         for name, value in args.items():
-            if type(value) is not self._simple.get(name):
-                args = self._load(args)
+            if type(value) is not self._arguments.simple.get(name):
+                args = self._arguments.load(args)
                 break
         try:
             return self.function(ctx, **args) if self._wants_context else self.function(**args)
@@ -189,16 +158,6 @@ class Handler(Generic[P, R]):
                 why = f"handler {self.name} needs the argument {missing[0]!r}: give it a default, or redrive with new args"
                 raise NoRetry(f"the job does not fit its handler: {why}") from None
             raise
-
-    def _load(self, args: dict[str, Any]) -> dict[str, Any]:
-        """Returns stored arguments with the annotated types."""
-        if self.schema["additionalProperties"] is False and (unknown := args.keys() - self.schema["properties"].keys()):
-            why = f"handler {self.name} has no argument {quoted(min(unknown))}: add it, or redrive with new args"
-            raise UnknownArgument(f"the job does not fit its handler: {why}")
-        try:
-            return self._plain.load(args if self._conversion is None else self._conversion.load(args))
-        except UsageError as error:
-            raise UnknownArgument(f"the job does not fit its handler: {error}") from None
 
 
 _RESERVED = frozenset({*vars(Handler), "__wrapped__"})
@@ -255,15 +214,3 @@ def _check_function(function: object) -> None:
 def _dispatches(function: object) -> bool:
     """Whether a function is the wrapper of `functools.singledispatch`. Other decorators copy its attributes, but not its code."""
     return getattr(getattr(function, "__code__", None), "co_qualname", "") == "singledispatch.<locals>.wrapper"
-
-
-def _without_resources(function: Callable[..., Any], signature: inspect.Signature, name: str) -> inspect.Signature:
-    """Removes the parameters that a partial has filled and that no job can pass, such as a connection."""
-    kept = dict(signature.parameters)
-    partial_ = inspect.unwrap(function)
-    for key in kept.keys() & partial_.keywords if isinstance(partial_, partial) else ():
-        try:
-            conversion(function, inspect.Signature([kept[key].replace(default=inspect.Parameter.empty)]), name)
-        except UsageError:
-            del kept[key]
-    return signature.replace(parameters=list(kept.values()))

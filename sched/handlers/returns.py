@@ -11,7 +11,7 @@ from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import loads
 from rota.sched.handlers import plain_json
-from rota.sched.handlers.callables import declared
+from rota.sched.handlers.callables import innermost
 from rota.sched.handlers.round_trip import loses
 from rota.sched.handlers.signature import plain_schema, return_hint
 
@@ -55,7 +55,7 @@ class Returns:
     @cached_property
     def nothing(self) -> bool:
         """Whether no result is to be expected: the annotation is None, and the function does not mention `ctx.result`."""
-        code = getattr(declared(self._function), "__code__", None)
+        code = getattr(innermost(self._function), "__code__", None)
         return self._schema == {"type": "null"} and code is not None and "result" not in code.co_names
 
     def dump(self, value: Any) -> str:

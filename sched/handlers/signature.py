@@ -12,17 +12,20 @@ from collections import abc
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Union
 
+from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked, rounded
 from rota.sched.handlers import plain_json
-from rota.sched.handlers.callables import declared
+from rota.sched.handlers.callables import innermost
 from rota.sched.handlers.context import Context
+from rota.sched.handlers.exceptions import UnknownArgument
+from rota.sched.handlers.round_trip import has_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rota.sched.handlers.conversion import Conversion
+    from rota.sched.handlers.conversion import Converter
 
 
 class _Unknown:
@@ -85,7 +88,7 @@ def _hint(function: Callable[..., Any], parameter: inspect.Parameter) -> Any:
     """
     if parameter.annotation is parameter.empty:
         return Any
-    names = getattr(declared(function), "__globals__", {})
+    names = getattr(innermost(function), "__globals__", {})
     holder = types.SimpleNamespace(__annotations__={parameter.name: parameter.annotation})
     try:
         return typing.get_type_hints(holder, globalns=names, include_extras=True)[parameter.name]
@@ -99,129 +102,133 @@ def return_hint(function: Callable[..., Any]) -> Any:
     return _hint(function, inspect.Parameter("result", inspect.Parameter.KEYWORD_ONLY, annotation=annotation))
 
 
-def _argument_hints(function: Callable[..., Any], signature: inspect.Signature) -> dict[str, Any]:
-    """The annotation of each parameter's values. `**more: Unpack[...]` and `**more: P.kwargs` have none."""
-    hints = {p.name: _hint(function, p) for p in signature.parameters.values()}
-    return {
-        name: Any if isinstance(hint, typing.ParamSpecKwargs) or "Unpack" in str(typing.get_origin(hint)) else hint
-        for name, hint in hints.items()
-    }
+class Arguments:
+    """The arguments of one handler, on their way from a call to JSON and back to the function.
 
+    Raises UsageError for an annotation that JSON cannot express, unless a call can leave the parameter out.
 
-def _taker(signature: inspect.Signature, argument: str) -> str:
-    """The name of the parameter that takes an argument. Empty if there is none."""
-    if argument in signature.parameters:
-        return argument
-    return next((p.name for p in signature.parameters.values() if p.kind is p.VAR_KEYWORD), "")
-
-
-def bind(signature: inspect.Signature, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-    """Returns a call's arguments by name. The handler fills in defaults."""
-    try:
-        bound = signature.bind(*args, **kwargs)
-    except TypeError as error:
-        takes = ", ".join(str(each) for each in signature.parameters.values()) or "no arguments"
-        raise UsageError(f"handler {name}: {error}: it takes {takes}") from None
-    values: dict[str, Any] = {}
-    for key, value in bound.arguments.items():
-        if signature.parameters[key].kind is inspect.Parameter.VAR_KEYWORD:
-            values.update(value)
-        else:
-            values[key] = value
-    return values
-
-
-def simple_types(schema: Mapping[str, Any]) -> dict[str, type]:
-    """The arguments that take any text, or any whole number, each with its class."""
-    return {name: kind for name, each in schema["properties"].items() for kind in (int, str) if each == _SIMPLE[kind]}
-
-
-def quick_check(schema: Mapping[str, Any]) -> Callable[[dict[str, Any]], bool]:
-    """Returns a function that recognizes the most common valid arguments: text and whole numbers where the schema wants them.
-
-    If it returns False, the full checks decide. They take much longer.
+    signature: the parameters that a job can pass.
+    schema: their JSON Schema. An argument without an annotation accepts any value.
+    simple: the arguments that take any text, or any whole number, each with its class.
     """
-    kinds, required = simple_types(schema), set(schema["required"])
 
-    def valid(args: dict[str, Any]) -> bool:
-        for name, value in args.items():
-            if type(value) is not kinds.get(name) or not is_simple(value):
+    def __init__(self, function: Callable[..., Any], handler: str) -> None:
+        self._function, self._handler = function, handler
+        self._plain: dict[str, dict[str, Any]] = {}
+        self._converters: dict[str, Converter] = {}
+        whole = parameters(function, handler)
+        self.signature = whole.replace(parameters=[each for each in whole.parameters.values() if self._add(each)])
+        kept = self.signature.parameters
+        self._more = next((name for name in kept if kept[name].kind is inspect.Parameter.VAR_KEYWORD), "")
+        schemas = self._plain | {name: each.schema for name, each in self._converters.items()}
+        named = [name for name in kept if name != self._more]
+        self.schema: dict[str, Any] = {
+            "type": "object",
+            "properties": {name: schemas[name] for name in named},
+            "required": [name for name in named if kept[name].default is inspect.Parameter.empty],
+            "additionalProperties": (schemas[self._more] or True) if self._more else False,
+        }
+        if definitions := {key: value for each in self._converters.values() for key, value in each.definitions.items()}:
+            self.schema["$defs"] = definitions
+        self._accepted, self._required = linked(self.schema), set(self.schema["required"])
+        self.simple = {name: kind for name in named for kind in (int, str) if self._plain.get(name) == _SIMPLE[kind]}
+
+    def _add(self, parameter: inspect.Parameter) -> bool:
+        """Chooses how a parameter's values travel. False if a partial has filled it and no job can pass it, such as a connection."""
+        name, hint = parameter.name, _hint(self._function, parameter)
+        if isinstance(hint, typing.ParamSpecKwargs) or "Unpack" in str(typing.get_origin(hint)):
+            hint = Any  # `**more: Unpack[...]` and `**more: P.kwargs` do not annotate single values
+        if (schema := plain_schema(hint)) is not None:
+            self._plain[name] = schema
+            return True
+        from rota.sched.handlers.conversion import Converter  # noqa: PLC0415 - imports pydantic, which takes 50 ms
+
+        try:
+            self._converters[name] = Converter(hint, name)
+        except UsageError as error:
+            if isinstance(inner := inspect.unwrap(self._function), partial) and name in inner.keywords:
                 return False
-        return args.keys() >= required
+            where = f"handler {self._handler}: parameter {name!r}"
+            if parameter.default is parameter.empty and parameter.kind is not parameter.VAR_KEYWORD:
+                raise UsageError(f"{where} is annotated with {error}") from error.__cause__
+            deprecation.warn(where, f"it is annotated with {error}")
+            self._plain[name] = {}
+        return True
 
-    return valid
+    def surely_valid(self, args: dict[str, Any]) -> bool:
+        """Recognizes the most common valid arguments: text and whole numbers where the schema wants them.
 
+        If it returns False, the full checks decide. They take much longer.
+        """
+        for name, value in args.items():
+            if type(value) is not self.simple.get(name) or not is_simple(value):
+                return False
+        return args.keys() >= self._required
 
-def check_plain(
-    function: Callable[..., Any], signature: inspect.Signature, name: str, values: Mapping[str, Any]
-) -> None:
-    """Raises UsageError for an argument that is not JSON."""
-    for key, value in values.items():
-        path = f"argument {name}.{key}"
+    def dump(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Returns a call's arguments by name, as a copy in JSON. The handler fills in defaults.
+
+        Raises UsageError if they do not match the signature, or would reach the handler changed.
+        """
+        try:
+            given = self.signature.bind(*args, **kwargs).arguments
+        except TypeError as error:
+            takes = ", ".join(map(str, self.signature.parameters.values())) or "no arguments"
+            raise UsageError(f"handler {self._handler}: {error}: it takes {takes}") from None
+        given |= given.pop(self._more, {})
+        values = {name: self._as_json(name, value) for name, value in given.items()}
+        check_args(self._accepted, values, self._handler, exact=False)  # the next steps compare the numbers
+        for name, value in values.items():
+            if converter := self._converters.get(self._taker(name)):
+                converter.check(given[name], value, self._path(name))
+            else:
+                values[name] = self._plainly(plain_json.dump, name, value)
+        return values
+
+    def _as_json(self, name: str, value: Any) -> Any:
+        path = self._path(name)
+        if converter := self._converters.get(self._taker(name)):
+            value = converter.dump_argument(value, path)
         try:
             check_json(value, path)
         except UsageError:
-            parameter = signature.parameters.get(key)
-            if parameter is None or _hint(function, parameter) is not _Unknown:
+            parameter = self.signature.parameters.get(name)
+            if parameter is None or _hint(self._function, parameter) is not _Unknown:
                 raise
             as_json(value, path)  # raises if an annotation would not help
             raise UsageError(
                 f"{path} is {quoted(value)}, but its annotation {parameter.annotation!r} does not exist at run time: "
                 "import the name above the handler and outside of `if TYPE_CHECKING`, or pass plain JSON"
             ) from None
-
-
-def conversion(function: Callable[..., Any], signature: inspect.Signature, name: str) -> Conversion | None:
-    """Returns the conversion of the arguments whose annotations are not plain JSON. None if there are none.
-
-    Raises UsageError for an annotation that JSON cannot express, unless a call can leave the parameter out.
-    """
-    hints = {key: hint for key, hint in _argument_hints(function, signature).items() if plain_schema(hint) is None}
-    if not hints:
-        return None
-    from rota.sched.handlers.conversion import Conversion  # noqa: PLC0415 - imports pydantic, which takes 50 ms
-
-    optional = [p.name for p in signature.parameters.values() if p.default is not p.empty or p.kind is p.VAR_KEYWORD]
-    return Conversion(hints, name, optional, partial(_taker, signature))
-
-
-class PlainArguments:
-    """The arguments of one handler that `converted` does not convert."""
-
-    def __init__(
-        self, function: Callable[..., Any], signature: inspect.Signature, name: str, converted: Conversion | None
-    ) -> None:
-        self._signature = signature
-        self._name = name
-        hints = _argument_hints(function, signature).items()
-        self._schemas = {key: plain_schema(hint) or {} for key, hint in hints if key not in (converted or ())}
-
-    def dump(self, args: Mapping[str, Any]) -> dict[str, Any]:
-        """Returns a copy of valid JSON arguments. Raises UsageError for one that would reach the handler changed."""
-        return {name: self._apply(plain_json.dump, name, value) for name, value in args.items()}
+        return value
 
     def load(self, args: Mapping[str, Any]) -> dict[str, Any]:
-        """Returns stored arguments with the annotated types. Raises UsageError for one that does not fit."""
-        return {name: self._apply(plain_json.load, name, value) for name, value in args.items()}
+        """Returns stored arguments with the annotated types. Raises UnknownArgument for one that does not fit."""
+        if not self._more and (unknown := args.keys() - self.signature.parameters.keys()):
+            why = f"handler {self._handler} has no argument {quoted(min(unknown))}: add it, or redrive with new args"
+            raise UnknownArgument(f"the job does not fit its handler: {why}")
+        try:
+            return {name: self._load(name, value) for name, value in args.items()}
+        except UsageError as error:
+            raise UnknownArgument(f"the job does not fit its handler: {error}") from None
 
-    def _apply(self, convert: Callable[[Mapping[str, Any], Any, str], Any], name: str, value: Any) -> Any:
-        taker = _taker(self._signature, name)
-        if taker not in self._schemas or (value is None and self._signature.parameters[taker].default is None):
-            return value  # `note: str = None` takes None
-        return convert(self._schemas[taker], value, f"argument {self._name}.{name}")
+    def _load(self, name: str, value: Any) -> Any:
+        if converter := self._converters.get(self._taker(name)):
+            return converter.load(value, self._path(name))
+        return self._plainly(plain_json.load, name, value)
 
+    def _plainly(self, convert: Callable[[Mapping[str, Any], Any, str], Any], name: str, value: Any) -> Any:
+        taker = self._taker(name)
+        if value is None and self.signature.parameters[taker].default is None:
+            return None  # `note: str = None` takes None
+        return convert(self._plain[taker], value, self._path(name))
 
-def args_schema(
-    function: Callable[..., Any], signature: inspect.Signature, converted: Conversion | None
-) -> dict[str, Any]:
-    """The JSON Schema of a handler's arguments, from its annotations. An argument without one accepts any value."""
-    properties = {name: plain_schema(hint) for name, hint in _argument_hints(function, signature).items()}
-    properties |= converted.schemas if converted else {}
-    more = _taker(signature, "")
-    extra = (properties.pop(more) or True) if more else False
-    required = [name for name in properties if signature.parameters[name].default is inspect.Parameter.empty]
-    schema = {"type": "object", "properties": properties, "required": required, "additionalProperties": extra}
-    return schema | {"$defs": converted.definitions} if converted and converted.definitions else schema
+    def _taker(self, argument: str) -> str:
+        """The name of the parameter that takes an argument. Empty if there is none."""
+        return argument if argument in self.signature.parameters else self._more
+
+    def _path(self, argument: str) -> str:
+        return f"argument {self._handler}.{argument}"
 
 
 def plain_schema(hint: Any) -> dict[str, Any] | None:
@@ -258,3 +265,27 @@ def check_args(schema: Mapping[str, Any], args: Mapping[str, Any], handler_name:
     if found.keyword == "required":
         raise UsageError(f"handler {handler_name} needs the argument {found.name!r}: give it (it takes {takes})")
     raise UsageError(f"handler {handler_name} has no argument {found.name!r}: leave it out (it takes {takes})")
+
+
+def by_name(args: Any) -> Any:
+    """Returns the new arguments of an update or redrive as JSON. The client does not know their annotations.
+
+    Raises UsageError if JSON would lose a part of an object, such as a secret.
+    """
+    dumped = as_json(args, "args")
+    if dumped is not args:
+        _check_objects(args, "args")
+    return dumped
+
+
+def _check_objects(value: Any, path: str) -> None:
+    if isinstance(value, dict):
+        for key, member in value.items():
+            _check_objects(member, f"{path}.{key}")
+    elif isinstance(value, list | tuple):
+        for n, item in enumerate(value):
+            _check_objects(item, f"{path}[{n}]")
+    elif has_fields(value) or hasattr(value, "get_secret_value"):
+        from rota.sched.handlers.conversion import by_class  # noqa: PLC0415 - imports pydantic, which takes 50 ms
+
+        by_class(value, path)

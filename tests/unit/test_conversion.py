@@ -100,7 +100,7 @@ def arrived(handler, value):
     Draft202012Validator.check_schema(stored)
     check_args(stored, args, "f")
     received = Handler(lambda a: a, "billing", name="f")
-    received._conversion = handler._conversion
+    received._arguments = handler._arguments
     return received.invoke(None, args)
 
 

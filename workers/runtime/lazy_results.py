@@ -42,7 +42,7 @@ def refuse(handler: str, value: object) -> None:
     for _ in range(_DEPTH + 1):
         inside: dict[int, object] = {}
         for each in level:
-            if (members := _members(each)) is not None:
+            if (members := _parts(each)) is not None:
                 inside.update({id(member): member for member in members if type(member) not in PLAIN})
             elif problem := _problem(each):
                 what = type(each).__name__ if each is value else f"{type(value).__name__} with a {type(each).__name__}"
@@ -51,7 +51,7 @@ def refuse(handler: str, value: object) -> None:
             return
 
 
-def _members(value: Any) -> Iterable[object] | None:
+def _parts(value: Any) -> Iterable[object] | None:
     """The values in a container, dataclass or model. None for any other object, because looking into it could run its code."""
     if isinstance(value, dict | MappingProxyType):
         return value.values()
