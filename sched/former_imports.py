@@ -35,6 +35,8 @@ _RENAMED = {
     "sched.store.common.describe": "sched.store.common.find_job",
     "sched.store.common.look": "sched.store.common.limits.find_turns",
     "sched.store.common.regate": "sched.store.common.limits.renew_gates",
+    "sched.store.common.submit_needs": "sched.store.common.needs.submit",
+    "sched.store.common.waiters": "sched.store.common.needs.waiters",
     "sched.store.conformance.house": "sched.store.conformance.testbed",
     "sched.store.dead": "sched.store.common.redrive",
     "sched.store.finding": "sched.store.common.find_job",

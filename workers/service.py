@@ -43,6 +43,7 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
+from rota.sched.store.optional import OnDead, lacks
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
@@ -184,7 +185,7 @@ class Worker:
         self._queues = served_queues(app, parse_queues(settings.queues))
         self._weights = queue_weights(app, settings)
         self._store = open_store(settings.store)
-        if any("on_dead" in row.options for row in self._handler_rows()) and not self._store.reacts_to_deaths:
+        if any("on_dead" in row.options for row in self._handler_rows()) and lacks(self._store, OnDead):
             raise UsageError(
                 f"app {app.name} has an on_dead, which this store would never call: leave it out, or use another store"
             )

@@ -30,6 +30,7 @@ from rota.sched.client import plans
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import request_hash
+from rota.sched.store.common.submit import BATCH, submit_jobs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -134,7 +135,7 @@ def _check_rows(rows: Rows, cells: Cells, problems: _Problems, add: Callable[[Ro
                 add(row)
         except RotaError as error:
             problems.add(row.number, str(error), last=isinstance(error, ColumnError))
-        if row.number % plans.BATCH == 0:
+        if row.number % BATCH == 0:
             progress.show(f"checked {row.number:,} rows")
     problems.refuse()
     if empty:
@@ -210,7 +211,7 @@ class _Spool:
         self.rows += 1
         self._batch.append((number, job))
         self._bytes += len(job.args)
-        if len(self._batch) == plans.BATCH or self._bytes > _BATCH_BYTES:
+        if len(self._batch) == BATCH or self._bytes > _BATCH_BYTES:
             self._flush()
 
     def _note(self, digest: bytes, number: int, request: str) -> tuple[int, str, int]:
@@ -250,7 +251,7 @@ def _check_keys(client: Client, spool: _Spool, problems: _Problems) -> None:
             for (number, _), answer in zip(own, _submit(client, own, dry=True), strict=True):
                 if isinstance(answer, Refused):
                     problems.add(number, str(answer))
-            if spool.rows > plans.BATCH:
+            if spool.rows > BATCH:
                 progress.show(f"checked the keys up to row {own[-1][0]:,}")
     problems.refuse()
 
@@ -291,7 +292,7 @@ def _count(counts: Counts, number: int, answer: JobRef | Refused) -> None:
 
 def _submit(client: Client, batch: Batch, *, dry: bool) -> list[JobRef | Refused]:
     def attempt(jobs: list[NewJob], repeated: bool) -> Transaction[list[JobRef | Refused]]:  # noqa: FBT001
-        txn = client.store.submit(jobs, repeated=repeated)
+        txn = submit_jobs(client.store, jobs, repeated=repeated)
         return replace(txn, dry=True, single=False) if dry else txn
 
     plan = plans.surely(partial(attempt, [job for _, job in batch]), "run the same command again")

@@ -12,9 +12,9 @@ from rota.sched.base.errors import NotFound, NotMigrated, UsageError
 from rota.sched.base.ids import check_target, id_range, short
 from rota.sched.client.lists import check_state
 from rota.sched.model.needs import ADDED, MEMBER_STATES, OPEN, BatchMember
-from rota.sched.store.common import waiters
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.submit_needs import keeping_needs
+from rota.sched.store.common.needs import waiters
+from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:

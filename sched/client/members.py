@@ -11,9 +11,9 @@ from rota.sched.base.ids import check_target
 from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.show import named
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
-from rota.sched.store.common import waiters
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.submit_needs import keeping_needs
+from rota.sched.store.common.needs import waiters
+from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
 

@@ -11,13 +11,13 @@ from collections.abc import Generator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rota.sched.base.errors import NotFound, NotMigrated, Refused, RotaError, Unreachable
+from rota.sched.base.errors import NotFound, NotMigrated, RotaError, Unreachable
 from rota.sched.base.ids import id_range
 from rota.sched.client.explain import explain
 from rota.sched.client.explain.needs import of_member, with_dead_member
 from rota.sched.client.show import naming, showing
-from rota.sched.store.common.submit_needs import submit_jobs
-from rota.sched.store.transaction import Query, Transaction
+from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
+from rota.sched.store.transaction import Transaction
 from rota.sched.store.views import JobView
 
 if TYPE_CHECKING:
@@ -27,14 +27,11 @@ if TYPE_CHECKING:
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.store.protocol import Requests, Store
     from rota.sched.store.status import StatusView
-    from rota.sched.store.transaction import Steps
 
 T = TypeVar("T")
 
 Plan = Generator[Transaction[Any] | tuple[object, Transaction[Any]] | float, Any, T]
 
-BATCH = 1000
-"""The most jobs that one transaction stores."""
 FOLLOWED = 20
 """An explanation follows this many steps of a chain."""
 PAUSES = (0.1, 0.4, 1.5)
@@ -141,53 +138,6 @@ def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | Non
     elif batches:
         refs = yield connection, all_or_none(*(submit_jobs(store, batch, own_transaction=False) for batch in batches))
     return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
-
-
-def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
-    """Divides jobs among transactions. Members count, but stay with their waiter."""
-    if not any(job.needs for job in jobs):
-        return [jobs[n : n + BATCH] for n in range(0, len(jobs), BATCH)]
-    batches: list[list[NewJob]] = []
-    room = 0
-    for job in jobs:
-        if room < (size := len(job.family)):
-            room = BATCH
-            batches.append([])
-        room -= size
-        batches[-1].append(job)
-    return list(batches)
-
-
-def all_or_none(*submits: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:
-    """Returns a submit that stores either all jobs or none. If the store rejects a job, it raises the reason."""
-
-    def steps() -> Steps[list[JobRef]]:
-        refs = []
-        for submit in submits:
-            for answer in (yield from submit.steps()):
-                if isinstance(answer, Refused):
-                    raise answer
-                refs.append(answer)
-        return refs
-
-    return submits[0].with_steps(steps)
-
-
-def undone_if_refused(txn: Transaction[T]) -> Transaction[T]:
-    """For a request within a handler's transaction, which goes on if the handler catches the refusal."""
-
-    def steps() -> Steps[T]:
-        yield Query("savepoint rota_jobs")
-        try:
-            value = yield from txn.steps()
-        except Refused:
-            yield Query("rollback to savepoint rota_jobs")
-            yield Query("release savepoint rota_jobs")
-            raise
-        yield Query("release savepoint rota_jobs")
-        return value
-
-    return txn.with_steps(steps)
 
 
 def _how_to_repeat(jobs: Sequence[NewJob]) -> str:

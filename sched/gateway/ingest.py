@@ -22,7 +22,7 @@ from rota.sched.broker.topology import COMMAND_QUEUE
 from rota.sched.gateway import commands
 from rota.sched.gateway.commands import SubmitCommand
 from rota.sched.gateway.inbox import Inbox, Void
-from rota.sched.store.common.submit_needs import submit_jobs
+from rota.sched.store.common.submit import submit_jobs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

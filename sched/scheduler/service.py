@@ -35,6 +35,7 @@ from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
+from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.values import Swept
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ if TYPE_CHECKING:
     from rota.sched.member.heartbeat import Trust
     from rota.sched.member.settings import Settings
     from rota.sched.scheduler.dispatch import Bundler
-    from rota.sched.store.common.waiters import Settled
+    from rota.sched.store.common.needs.waiters import Settled
 
 log = logging.getLogger(__name__)
 
@@ -94,7 +95,7 @@ class Scheduler:
         )
         self._depths = Depths(min(QUIET_SECONDS, settings.reconcile_after / 4))
         self._waiters: Waiters | None = None
-        if self._store.keeps_needs:
+        if not lacks(self._store, Needs):
             able: Any = self._store
             self._waiters = Waiters(able, self._command_link, self._settled)
             able.on_waiters = self._waiters.watch

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.member.settings import Settings
-from rota.sched.store.common.submit_needs import keeping_needs
-from rota.sched.store.common.waiters import settle_all
+from rota.sched.store.common.needs.submit import keeping_needs
+from rota.sched.store.common.needs.waiters import settle_all
 from rota.sched.store.values import NewMember
 
 if TYPE_CHECKING:

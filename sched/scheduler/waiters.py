@@ -1,4 +1,4 @@
-"""Decides when a scheduler looks at the jobs that wait for other jobs (`sched/store/common/waiters.py`).
+"""Decides when a scheduler looks at the jobs that wait for other jobs (`sched/store/common/needs/waiters.py`).
 
 Workers do not report the end of a member, so a member costs them no more than any other job. Instead, a scheduler *watches* the
 waiters of the jobs that it dispatches: it looks at once, and then with growing pauses. It keeps this list only in memory.
@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING
 
 from rota.sched.member.lifecycle import set_within, until_first
 from rota.sched.model.needs import ADDED
-from rota.sched.store.common import waiters as edges
+from rota.sched.store.common.needs import waiters as edges
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from rota.sched.model.attempts import Dispatch
     from rota.sched.model.needs import OpenEdge
-    from rota.sched.store.common.waiters import Place, Settled, Waiting
+    from rota.sched.store.common.needs.waiters import Place, Settled, Waiting
     from rota.sched.store.protocol import AsyncLink
 
 log = logging.getLogger(__name__)

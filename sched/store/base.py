@@ -7,32 +7,21 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
+from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.job import REPLACED, NewJob
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.needs import is_waiting
 from rota.sched.store.common.changes import Changing, carry_out
 from rota.sched.store.common.find_job import describe, find_job
 from rota.sched.store.common.limits import add_waits, change_limits
+from rota.sched.store.common.limits.declarations import Declaring
+from rota.sched.store.common.limits.find_turns import Looking
 from rota.sched.store.common.limits.pauses import Pausing, change_circuit, resume_keys
 from rota.sched.store.common.limits.renew_gates import Progress
-from rota.sched.store.common.waiters import progress
-from rota.sched.store.optional import (
-    Backfilling,
-    DeadFilters,
-    Declarations,
-    EarlyRetries,
-    Events,
-    HeldChanges,
-    KeptTrends,
-    ListHints,
-    MemberFigures,
-    Needs,
-    Notifications,
-    OnDead,
-    SideEffects,
-    SqlConnections,
-    WorkerLimits,
-)
+from rota.sched.store.common.needs.waiters import Waiting, progress
+from rota.sched.store.common.on_conflict import Keys
+from rota.sched.store.common.redrive import Burying
+from rota.sched.store.optional import Capabilities
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.views import Filter, JobView
 
@@ -54,23 +43,7 @@ class Statements(Changing, Pausing, Protocol):
     """The statements that a store provides for `BaseStore`."""
 
 
-class BaseStore(
-    Notifications,
-    HeldChanges,
-    EarlyRetries,
-    ListHints,
-    Declarations,
-    OnDead,
-    Needs,
-    Backfilling,
-    DeadFilters,
-    KeptTrends,
-    WorkerLimits,
-    MemberFigures,
-    SideEffects,
-    Events,
-    SqlConnections,
-):
+class BaseStore(Capabilities):
     """The base class of stores. It has none of the optional capabilities."""
 
     @transaction()
@@ -168,3 +141,16 @@ class BaseStore(
             raise NotFound(f"job {name} has no run at {tick}: `rota show {name}` lists its runs")
         needs = (yield from progress(cast("Any", self), job_id)) if jobs and is_waiting(jobs[0]["policy"]) else None
         return JobView(job_id, jobs[0] if jobs else None, runs, dead, history, needs)
+
+
+class AllStatements(Statements, Looking, Declaring, Burying, Keys, Waiting, Protocol):
+    """The statements for all rules in `common`."""
+
+
+class FullStore(BaseStore, AllStatements):
+    """The base class of Rota's own stores, which have all capabilities."""
+
+    masked_url: str
+    dead_filters = frozenset(RUN_FILTERS)
+    keeps_needs = True
+    reacts_to_deaths = True

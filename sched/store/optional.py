@@ -1,6 +1,6 @@
 """Capabilities that a store need not have. A store says that it lacks one by keeping the defaults here.
 
-A default either does the work in a slower way, or refuses with a remedy. So callers never have to find out what a store has.
+A default either does the work in a slower way, or refuses with a remedy. A caller that has to know beforehand asks `lacks`.
 """
 
 # ruff: noqa: ARG002 - stores that have a capability need the arguments
@@ -8,6 +8,7 @@ A default either does the work in a slower way, or refuses with a remedy. So cal
 from __future__ import annotations
 
 from contextlib import nullcontext
+from inspect import getattr_static
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from rota.sched.base.errors import UsageError
@@ -38,6 +39,9 @@ _NO_BACKFILLS = "this store cannot backfill: submit a job for each missed tick"
 
 class Notifications(Protocol):
     """Without notifications, a new job waits for the next claim, and a cancel request for the worker's next heartbeat."""
+
+    on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
+    """A scheduler sets this. `listen` calls it with the ids of jobs that have got members."""
 
     async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
         """Listens for notifications until the task is cancelled. Returns at once if the store has none.
@@ -135,10 +139,7 @@ class Needs(Protocol):
     """Jobs that wait for jobs (`sched/model/needs.py`). Without them, a submit with `needs` raises UsageError."""
 
     keeps_needs: bool = False
-    """Whether the store has the statements of `Waiting` (`sched/store/common/waiters.py`)."""
-
-    on_waiters: Callable[[Sequence[str]], None] = staticmethod(lambda _: None)
-    """A scheduler sets this. `listen` calls it with the ids of jobs that have got members."""
+    """Whether the store has the statements of `Waiting` (`sched/store/common/needs/waiters.py`)."""
 
 
 class Backfilling(Protocol):
@@ -298,6 +299,28 @@ class SqlConnections(Protocol):
         raise UsageError(_NO_SQL)
 
 
+class Capabilities(
+    Notifications,
+    HeldChanges,
+    EarlyRetries,
+    ListHints,
+    Declarations,
+    OnDead,
+    Needs,
+    Backfilling,
+    DeadFilters,
+    KeptTrends,
+    WorkerLimits,
+    MemberFigures,
+    SideEffects,
+    Events,
+    SqlConnections,
+    Protocol,
+):
+    """All capabilities, with their defaults."""
+
+
 def lacks(store: object, capability: type) -> bool:
-    """Whether a store has kept all defaults of a capability. The conformance suite then skips its tests."""
-    return all(getattr(type(store), name) == getattr(capability, name) for name in vars(capability) if name[0] != "_")
+    """Whether a store has kept all defaults of a capability."""
+    names = [name for name in vars(capability) if name[0] != "_"]
+    return all(getattr_static(store, name) is getattr_static(capability, name) for name in names)

@@ -21,19 +21,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from rota.sched.store.optional import (
-    Backfilling,
-    DeadFilters,
-    Events,
-    KeptTrends,
-    MemberFigures,
-    Needs,
-    Notifications,
-    OnDead,
-    SideEffects,
-    SqlConnections,
-    WorkerLimits,
-)
+from rota.sched.store.optional import Capabilities
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -284,28 +272,7 @@ class Reading(Protocol):
         """
 
 
-class Store(
-    Requests,
-    DeadSet,
-    Scheduling,
-    Working,
-    Membership,
-    Names,
-    Duties,
-    Reading,
-    Notifications,
-    Events,
-    SqlConnections,
-    KeptTrends,
-    WorkerLimits,
-    MemberFigures,
-    OnDead,
-    Needs,
-    Backfilling,
-    DeadFilters,
-    SideEffects,
-    Protocol,
-):
+class Store(Requests, DeadSet, Scheduling, Working, Membership, Names, Duties, Reading, Capabilities, Protocol):
     """All roles, the links that run their transactions, and schema migrations."""
 
     @property

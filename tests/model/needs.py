@@ -1,4 +1,4 @@
-"""The steps of `needs`: one waiter, two members, and two schedulers (`settle` in sched/store/common/waiters.py).
+"""The steps of `needs`: one waiter, two members, and two schedulers (`settle` in sched/store/common/needs/waiters.py).
 
 Member 0 adds member 2 when it succeeds. Each statement has a snapshot of its own, and sees the notes of its own transaction.
 """

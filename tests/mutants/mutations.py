@@ -41,8 +41,8 @@ HANDOVER = "workers/attempts/handover.py"
 WRITE_LANES = "workers/commits/write_lanes.py"
 RECORDING = "workers/commits/writes.py"
 CONTEXT = "workers/running/context.py"
-SQL_CHECKPOINTS = "sched/store/sql/checkpoints.py"
-WAITERS = "sched/store/common/waiters.py"
+SQL_CHECKPOINTS = "sched/store/sql/begin_and_end.py"
+WAITERS = "sched/store/common/needs/waiters.py"
 EDGES = "sched/store/postgres/jobs/needs.py"
 SQL_EDGES = "sched/store/sql/needs.py"
 
@@ -743,7 +743,7 @@ MUTATIONS = (
     Mutation(
         "runs-settled-by-a-change-are-not-published",
         0,
-        (Edit(CHANGING, "        if ready:\n", "        if False:\n"),),
+        (Edit(FIRING, "    if ready:\n", "    if False:\n"),),
         (CONFORMANCE + "test_a_due_tick_runs_once_by_the_old_definition",),
     ),
     Mutation(
@@ -1196,7 +1196,7 @@ MUTATIONS = (
     Mutation(
         "portion-without-fence",
         1,
-        (Edit(WORKING, "end.result))\n        return refused\n", "end.result))\n        return {}\n"),),
+        (Edit(WORKING, "end.result))\n    return refused\n", "end.result))\n    return {}\n"),),
         (WRITES + "test_a_portion_commits_with_its_checkpoint_under_the_fence[False-postgres]",),
     ),
     Mutation(
@@ -1205,8 +1205,8 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/sql/begin_and_end.py",
-                "if run.losses)\n        return refused",
-                "if run.losses)\n        return {}",
+                "if run.losses)\n    return refused",
+                "if run.losses)\n    return {}",
             ),
         ),
         (WRITES + "test_a_portion_commits_with_its_checkpoint_under_the_fence[False-sqlite]",),
@@ -1250,7 +1250,7 @@ MUTATIONS = (
     Mutation(
         "sql-dead-run-loses-checkpoint",
         0,
-        (Edit(SQL_CHECKPOINTS, "run.where(LIVE_OR_DEAD)", "run.where(r.ended_at.is_(None))"),),
+        (Edit("sched/store/sql/housekeeping.py", "run.where(LIVE_OR_DEAD)", "run.where(r.ended_at.is_(None))"),),
         (REDRIVEN + "[sqlite]",),
     ),
     Mutation(
@@ -1353,7 +1353,7 @@ MUTATIONS = (
     Mutation(
         "needs-forgets-added-members",
         0,
-        (Edit("sched/store/common/submit_needs.py", "add_edges([*edges, *added])", "add_edges(edges)"),),
+        (Edit("sched/store/common/needs/submit.py", "add_edges([*edges, *added])", "add_edges(edges)"),),
         (ON_SQLITE + "test_a_member_adds_members_to_each_job_that_needs_it",),
     ),
     Mutation(

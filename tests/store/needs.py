@@ -10,14 +10,13 @@ import pytest
 from rota.sched.base.errors import Conflict, NotFound, Refused, ResultLost, RunFailed
 from rota.sched.base.ids import new_job_id
 from rota.sched.client.client import Client
-from rota.sched.client.plans import all_or_none
 from rota.sched.model.access import Right
 from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.job import Call
 from rota.sched.model.needs import Edge
 from rota.sched.model.request import Submission, new_job
-from rota.sched.store.common import waiters
-from rota.sched.store.common.submit_needs import submit_jobs
+from rota.sched.store.common.needs import waiters
+from rota.sched.store.common.submit import all_or_none, submit_jobs
 from rota.sched.store.transaction import transaction
 from rota.sched.timing.schedule import Once, after, every
 

@@ -11,8 +11,8 @@ import sqlalchemy as sa
 from rota import App, AsyncClient, Client, Submission, after, every
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey
-from rota.sched.client.plans import BATCH
 from rota.sched.model.attempts import End
+from rota.sched.store.common.submit import BATCH
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 

@@ -23,6 +23,7 @@ from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import TRAIL, LaneBook
+from rota.sched.store.postgres.jobs.notifications import _hear
 from rota.sched.store.values import NewMember
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -367,7 +368,7 @@ def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
     assert quiet().quiet
     (me,) = house.store.schedulers.values()
     me.parts, woken = [1], []  # another scheduler leads
-    house.store._hear(note, lambda: woken.append(note), print)
+    _hear(house.store, note, lambda: woken.append(note), print)
     assert woken
     assert not me.quiet
 

@@ -23,7 +23,7 @@ from psycopg.types.json import set_json_dumps, set_json_loads
 from psycopg.types.string import TextLoader
 from rota import App, AsyncClient, Client, Submission, after, at, cron, every
 from rota.sched.base.errors import Conflict, NotFound, NotMigrated, UsageError
-from rota.sched.client.plans import BATCH
+from rota.sched.store.common.submit import BATCH
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 

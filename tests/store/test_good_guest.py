@@ -13,7 +13,7 @@ from rota import Client
 from rota.cli.main import app
 from rota.sched.model.job import Call
 from rota.sched.store import open_store
-from rota.sched.store.postgres.reading.search_path import TABLES
+from rota.sched.store.postgres.reading.doctor import OWN_TABLES as TABLES
 from typer.testing import CliRunner
 
 FUNCTIONS = "select proname, prosrc from pg_proc where pronamespace = 'rota'::regnamespace order by 1"

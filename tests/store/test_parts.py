@@ -1,17 +1,17 @@
-"""The parts of a store are flat, so that each method has one place."""
-
-from collections import Counter
+"""A store lists the functions of its parts (docs/decisions/0032)."""
 
 import pytest
-from rota.sched.store.base import BaseStore
+from rota.sched.store.base import AllStatements, FullStore
+from rota.sched.store.optional import Capabilities
 from rota.sched.store.postgres.store import PostgresStore
+from rota.sched.store.protocol import Store
 from rota.sched.store.sql.store import SqlStore
 
 
 @pytest.mark.parametrize("store", [PostgresStore, SqlStore])
-def test_no_part_inherits_from_another_or_hides_one_of_its_methods(store):
-    parts = [base for base in store.__bases__ if base is not BaseStore]
-    assert len(parts) > 1
-    assert {base.__name__ for part in parts for base in part.__bases__} <= {"Base", "Shared", "object"}
-    methods = Counter(name for part in parts for name, value in vars(part).items() if callable(value))
-    assert [name for name, count in methods.items() if count > 1 and not name.startswith("__")] == []
+def test_a_store_has_one_base_class_and_all_calls_and_statements(store):
+    (base,) = store.__bases__
+    assert base.__bases__[0] is FullStore
+    declared = {*Store.__mro__, *AllStatements.__mro__} - {*Capabilities.__mro__}
+    names = {name for each in declared for name in vars(each) if name[0] != "_"} - {"masked_url"}
+    assert [name for name in names if next(each for each in store.__mro__ if name in vars(each)) in declared] == []

@@ -12,28 +12,30 @@ from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.store import SqlStore
-from rota.sched.store.transaction import Query
+from rota.sched.store.transaction import Query, transaction
 
 
 class NoFence(SqlStore):
     """Accepts the end of any attempt."""
 
-    def _settle(self, ends):
+    @transaction()
+    def settle(self, ends):
         runs = yield from self.runs_of({end.key for end in ends})
-        return (
-            yield from super()._settle([end._replace(fence=runs[end.key].fence) for end in ends if end.key in runs])
-        )
+        fenced = [end._replace(fence=runs[end.key].fence) for end in ends if end.key in runs]
+        return (yield from super().settle(fenced).steps())
 
 
 class NoUniqueTick(SqlStore):
     """Claims a job, but leaves it due at another tick."""
 
-    def _claim_jobs(self, queue, now, limit):
+    @transaction()
+    def claim(self, member, closed, limit):
         jobs = [dict(row._mapping) for row in (yield Query(sa.select(t.job)))]
-        runs = yield from super()._claim_jobs(queue, now, limit)
-        if runs:
+        claimed = yield from super().claim(member, closed, limit).steps()
+        if claimed.dispatches:
+            now = yield from self.now()
             yield Query(sa.insert(t.job), [{**job, "scheduled_for": now} for job in jobs])
-        return runs
+        return claimed
 
 
 class LostCommit(SqlStore):
@@ -69,9 +71,9 @@ class DeadMembersWork(SqlStore):
 class Revived(SqlStore):
     """A heartbeat makes a dead member live again."""
 
-    def _report(self, member, now, stats, watermark, **changed):
-        yield from super()._report(member, now, stats, watermark, **changed)
-        return True
+    @transaction()
+    def beat(self, member, stats, watermark=None):
+        return (yield from super().beat(member, stats, watermark).steps()) or (yield from self.now())
 
 
 class RepeatedNumbers(SqlStore):

@@ -27,7 +27,7 @@ from rota.sched.base.ids import short
 from rota.sched.model.attempts import End
 from rota.sched.model.request import new_job, new_jobs
 from rota.sched.scheduler.waiters import Waiters
-from rota.sched.store.common import waiters as edges
+from rota.sched.store.common.needs import waiters as edges
 from rota.sched.store.conformance import House
 from rota.sched.store.conformance.sql import SqlTestbed
 from rota.sched.timing.schedule import Once

@@ -9,8 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
-from rota.sched.client.plans import all_or_none
-from rota.sched.store.common.submit_needs import submit_jobs
+from rota.sched.store.common.submit import all_or_none, submit_jobs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
-from rota.sched.client.plans import all_or_none, in_batches, undone_if_refused
 from rota.sched.model.inheritance import PARENT
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
-from rota.sched.store.common import waiters
-from rota.sched.store.common.submit_needs import keeping_needs, submit_jobs
+from rota.sched.store.common.needs import waiters
+from rota.sched.store.common.needs.submit import keeping_needs
+from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs, undone_if_refused
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.timing.schedule import Once, When
 from rota.workers.attempts import results
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rota.sched.model.job import Call, JobRef, NewJob
     from rota.sched.model.needs import BatchMember
     from rota.sched.model.request import Options, Submittable
-    from rota.sched.store.common.waiters import Place
+    from rota.sched.store.common.needs.waiters import Place
     from rota.sched.store.transaction import Steps, Transaction, Work
     from rota.workers.attempts.attempt import Attempt
     from rota.workers.attempts.handover import Pending

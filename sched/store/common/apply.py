@@ -25,6 +25,7 @@ from rota.sched.model.declared_schedules import (
 from rota.sched.model.edits import Cancel, Pause, Update
 from rota.sched.model.policy import NUMBERS, OWN
 from rota.sched.store.common.changes import Changing, StoredJob, note_declared
+from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.protocol import Store
 from rota.sched.store.views import Filter
 from rota.sched.timing.edit import Exhausted
@@ -208,7 +209,7 @@ class _Apply:
 
     def finish(self) -> Steps[None]:
         """Stores the new jobs, with the runs and the pauses of those before them, and the memories."""
-        answers = (yield from self.store.submit([job for job, _ in self.new]).steps()) if self.new else []
+        answers = (yield from submit_jobs(self.store, [job for job, _ in self.new]).steps()) if self.new else []
         for (job, memory), answer in zip(self.new, answers, strict=True):
             if isinstance(answer, Refused):
                 raise answer

@@ -1,4 +1,4 @@
-"""PostgresStore: all statements in one class, with links, engines and migrations."""
+"""PostgresStore: the parts of the Postgres store, with its links, engines and migrations."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from rota.sched.base.ids import check_name
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
 from rota.sched.model.edits import Update
-from rota.sched.store.base import BaseStore
 from rota.sched.store.common.forbid_commit import causes
 from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.hosts import Hosts, for_libpq
@@ -25,29 +24,29 @@ from rota.sched.store.postgres.connections.link import (
 )
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.create_history_days import make_history
-from rota.sched.store.postgres.jobs.access import Access
-from rota.sched.store.postgres.jobs.admission import Admission
-from rota.sched.store.postgres.jobs.backfill import Backfills
-from rota.sched.store.postgres.jobs.begin_and_end import BeginAndEnd
-from rota.sched.store.postgres.jobs.changes import Changes
-from rota.sched.store.postgres.jobs.claim import Claims
-from rota.sched.store.postgres.jobs.declarations import DeclaredSchedules
-from rota.sched.store.postgres.jobs.fire_schedules import FireSchedules
-from rota.sched.store.postgres.jobs.handlers import Handlers
-from rota.sched.store.postgres.jobs.held import HeldRuns
-from rota.sched.store.postgres.jobs.limits import Limits
-from rota.sched.store.postgres.jobs.needs import Edges
-from rota.sched.store.postgres.jobs.notifications import Listening
-from rota.sched.store.postgres.jobs.redrive import DeadRuns
-from rota.sched.store.postgres.jobs.submit import Submits
-from rota.sched.store.postgres.reading.doctor import Doctor
-from rota.sched.store.postgres.reading.latest_rows import Hints
-from rota.sched.store.postgres.reading.lists import Reading
-from rota.sched.store.postgres.reading.search_path import search_path_checks
-from rota.sched.store.postgres.upkeep.events import EventOutbox
-from rota.sched.store.postgres.upkeep.housekeeping import Housekeeping
-from rota.sched.store.postgres.upkeep.members import Members
-from rota.sched.store.postgres.upkeep.sweep import Sweep
+from rota.sched.store.postgres.jobs import (
+    access,
+    admission,
+    apply,
+    backfill,
+    begin_and_end,
+    changes,
+    claim,
+    find_job,
+    fire_schedules,
+    handlers,
+    held,
+    limits,
+    needs,
+    notifications,
+    on_conflict,
+    redrive,
+    submit,
+)
+from rota.sched.store.postgres.jobs.base import Base
+from rota.sched.store.postgres.reading import doctor, latest_rows, lists
+from rota.sched.store.postgres.reading.doctor import search_path_checks
+from rota.sched.store.postgres.upkeep import events, housekeeping, members, sweep
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Transaction, apart, run_awaited, run_now
 
@@ -59,8 +58,7 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.edits import Change
-    from rota.sched.store.base import Statements
-    from rota.sched.store.common.waiters import Waiting
+    from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Steps
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.views import Check
@@ -72,37 +70,150 @@ _CONTENDED = (errors.LockNotAvailable, errors.DeadlockDetected, errors.Serializa
 _NO_DAY = "history had no table for today, because no scheduler has run for more than a week: try again"
 
 
-class PostgresStore(
-    Submits,
-    Edges,
-    Changes,
-    HeldRuns,
-    DeclaredSchedules,
-    Claims,
-    FireSchedules,
-    Limits,
-    Admission,
-    BeginAndEnd,
-    DeadRuns,
-    Backfills,
-    Handlers,
-    Access,
-    Listening,
-    Members,
-    Sweep,
-    EventOutbox,
-    Housekeeping,
-    Reading,
-    Hints,
-    Doctor,
-    BaseStore,
-):
+class PostgresStore(Base):
     """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL.
 
-    Each base class is one part, in a file of its own. No part inherits from another: `jobs/shared.py` lists the calls between them.
+    Each part is a module of functions. The class lists those that are calls or statements of a store (docs/decisions/0032).
     """
 
     dialect = "postgresql"
+
+    submit = submit.submit
+
+    with_edges = staticmethod(needs.with_edges)
+    unfit = staticmethod(needs.unfit)
+    edges_to = staticmethod(needs.edges_to)
+    cancelled_among = staticmethod(needs.cancelled_among)
+    lock_edges = staticmethod(needs.lock_edges)
+    add_edges = staticmethod(needs.add_edges)
+    waiting_for = staticmethod(needs.waiting_for)
+    first_open = staticmethod(needs.first_open)
+    open_after = staticmethod(needs.open_after)
+    lock_waiters = staticmethod(needs.lock_waiters)
+    note_ends = staticmethod(needs.note_ends)
+    note_first = staticmethod(needs.note_first)
+    still_open = staticmethod(needs.still_open)
+    reopen = staticmethod(needs.reopen)
+    release = staticmethod(needs.release)
+    give_up = staticmethod(needs.give_up)
+    member_rows = staticmethod(needs.member_rows)
+    member_states = staticmethod(needs.member_states)
+    unchecked = staticmethod(needs.unchecked)
+    checked = staticmethod(needs.checked)
+    drop_edges = staticmethod(needs.drop_edges)
+
+    cancel = staticmethod(changes.cancel)
+    lock_job = staticmethod(changes.lock_job)
+    redefine = staticmethod(changes.redefine)
+    add_run = staticmethod(changes.add_run)
+    hasten = staticmethod(changes.hasten)
+    note = staticmethod(changes.note)
+    wake = staticmethod(changes.wake)
+    lock_pause = staticmethod(changes.lock_pause)
+    write_pause = staticmethod(changes.write_pause)
+
+    lock_unpublished = staticmethod(held.lock_unpublished)
+    unclaim = staticmethod(held.unclaim)
+    write_held = staticmethod(held.write_held)
+    inherit = staticmethod(held.inherit)
+
+    lock_declarations = staticmethod(apply.lock_declarations)
+    write_declarations = staticmethod(apply.write_declarations)
+    former_jobs = staticmethod(apply.former_jobs)
+    end_schedule = staticmethod(apply.end_schedule)
+    declarations = staticmethod(apply.declarations)
+
+    lock_key = staticmethod(on_conflict.lock_key)
+    free_key = staticmethod(on_conflict.free_key)
+    has_future = staticmethod(on_conflict.has_future)
+    is_there = staticmethod(on_conflict.is_there)
+    note_replaced = staticmethod(on_conflict.note_replaced)
+    note_runner = staticmethod(on_conflict.note_runner)
+    runner = staticmethod(on_conflict.runner)
+
+    jobs_named = staticmethod(find_job.jobs_named)
+    jobs_with_key = staticmethod(find_job.jobs_with_key)
+    jobs_between = staticmethod(find_job.jobs_between)
+
+    claim = claim.claim
+
+    settle_ticks = staticmethod(fire_schedules.settle_ticks)
+    fire = fire_schedules.fire
+
+    clock = staticmethod(limits.clock)
+    lock_turns = staticmethod(limits.lock_turns)
+    known_limits = staticmethod(limits.known_limits)
+    named_limits = staticmethod(limits.named_limits)
+    write_limits = staticmethod(limits.write_limits)
+    withdraw = staticmethod(limits.withdraw)
+    regating = staticmethod(limits.regating)
+    note_regating = staticmethod(limits.note_regating)
+    regate = staticmethod(limits.regate)
+    outdated = staticmethod(limits.outdated)
+
+    occupied = staticmethod(admission.occupied)
+    lanes = staticmethod(admission.lanes)
+    held_between = staticmethod(admission.held_between)
+    held_in = staticmethod(admission.held_in)
+    withdraw_groups = staticmethod(admission.withdraw_groups)
+    ahead = staticmethod(admission.ahead)
+    free_jobs = staticmethod(admission.free_jobs)
+
+    begin = staticmethod(begin_and_end.begin)
+    settle = staticmethod(begin_and_end.settle)
+    holds = staticmethod(begin_and_end.holds)
+    commit_checkpoint = staticmethod(begin_and_end.commit_checkpoint)
+    compare = staticmethod(begin_and_end.compare)
+
+    discard = redrive.discard
+    count_dead = staticmethod(redrive.count_dead)
+    next_dead = staticmethod(redrive.next_dead)
+    named_dead = staticmethod(redrive.named_dead)
+    place_of = staticmethod(redrive.place_of)
+    has_queue = staticmethod(redrive.has_queue)
+    redrive = redrive.redrive
+
+    recorded = staticmethod(backfill.recorded)
+    kept_seconds = staticmethod(backfill.kept_seconds)
+    add_fills = staticmethod(backfill.add_fills)
+
+    announce = handlers.announce
+    declare = handlers.declare
+    announced = staticmethod(handlers.announced)
+    write_declarations_of = staticmethod(handlers.write_declarations_of)
+    live_workers = staticmethod(handlers.live_workers)
+    known_handlers = staticmethod(handlers.known_handlers)
+    no_such_queue = staticmethod(handlers.no_such_queue)
+
+    unsubmittable = access.unsubmittable
+    permitted = staticmethod(access.permitted)
+    access = staticmethod(access.access)
+
+    listen = notifications.listen
+
+    figures = staticmethod(members.figures)
+    join = staticmethod(members.join)
+    beat = members.beat
+    leave = members.leave
+    identity = staticmethod(members.identity)
+
+    redispatch = staticmethod(sweep.redispatch)
+    sweep = sweep.sweep
+
+    next_events = staticmethod(events.next_events)
+    events = staticmethod(events.events)
+
+    keep_house = housekeeping.keep_house
+
+    find = lists.find
+    rows = staticmethod(lists.rows)
+    trends = staticmethod(lists.trends)
+    status = lists.status
+
+    tenants = staticmethod(latest_rows.tenants)
+    keys_of = staticmethod(latest_rows.keys_of)
+
+    checkup = doctor.checkup
 
     def __init__(self, url: str) -> None:
         self.schedulers = {}
@@ -169,9 +280,9 @@ class PostgresStore(
             if not isinstance(change, Update):
                 return (yield from txn.steps())
             if isinstance(queue := change.parts.get("queue"), str):
-                yield from self._add_queues_apart([check_name(queue, "queue")])
+                yield from submit.add_queues_apart(self, [check_name(queue, "queue")])
             edited: Any = yield from txn.steps()
-            yield from self.wake_at_commit(edited.job_id)
+            yield from changes.wake_at_commit(edited.job_id)
             return cast("T", edited)
 
         return txn.with_steps(steps)
@@ -292,5 +403,4 @@ def _hosts(url: str, driver_url: str) -> Hosts:
 
 
 if TYPE_CHECKING:
-    _: type[Statements] = PostgresStore  # mypy checks that no statement is missing
-    _waiting: type[Waiting] = PostgresStore
+    _: Store = PostgresStore("")  # mypy checks that no call or statement is missing

@@ -8,52 +8,50 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.model.access import Right, Sender, covered, forbidden
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from rota.sched.base.errors import Refused
+    from rota.sched.store.sql.base import Base
 
 
-class Access(Base):
-    """Decides what an AMQP user may do."""
+@transaction()
+def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
+    known = yield from all_rights()
+    new = [right for right in dict.fromkeys(allow) if right not in known]
+    if new:
+        yield Query(sa.insert(t.access), [t.right_row(right) for right in new])
+    gone = [right for right in known if any(right.within(each) for each in revoke)]
+    if gone:
+        yield Query(sa.delete(t.access).where(t.access.c.id.in_([t.right_row(right)["id"] for right in gone])))
+    return sorted([*new, *gone] if allow or revoke else known, key=str)
 
-    @transaction()
-    def access(self, allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
-        """Adds rights, or removes all rights that `revoke` covers, and returns them. Without arguments, returns all rights."""
-        known = yield from self._rights()
-        new = [right for right in dict.fromkeys(allow) if right not in known]
-        if new:
-            yield Query(sa.insert(t.access), [t.right_row(right) for right in new])
-        gone = [right for right in known if any(right.within(each) for each in revoke)]
-        if gone:
-            yield Query(sa.delete(t.access).where(t.access.c.id.in_([t.right_row(right)["id"] for right in gone])))
-        return sorted([*new, *gone] if allow or revoke else known, key=str)
 
-    @staticmethod
-    def _rights() -> Steps[list[Right]]:
-        a = t.access.c
-        return [Right(*row) for row in (yield Query(sa.select(a.username, a.action, a.handler, a.queue, a.tenant)))]
+def all_rights() -> Steps[list[Right]]:
+    a = t.access.c
+    return [Right(*row) for row in (yield Query(sa.select(a.username, a.action, a.handler, a.queue, a.tenant)))]
 
-    def allowed(self, sender: Sender | None, job: Any) -> Steps[bool]:
-        """Whether a sender has the rights that it needs on a job or run."""
-        return sender is None or covered((yield from self._rights()), sender, job)
 
-    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
-        """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index."""
-        refusals: dict[int, Refused] = {}
-        for n, (user, handler, queue, tenant) in enumerate(jobs):
-            job = SimpleNamespace(handler=handler, queue=queue, tenant=tenant, submitter=user)
-            if not (yield from self.allowed(Sender(user, ["submit"]), job)):
-                refusals[n] = forbidden(user, handler, queue, tenant)
-            elif not (yield from self.has_queue(queue)):
-                refusals[n] = yield from self.no_such_queue(queue)
-        return refusals
+def allowed(sender: Sender | None, job: Any) -> Steps[bool]:
+    """Whether a sender has the rights that it needs on a job or run."""
+    return sender is None or covered((yield from all_rights()), sender, job)
 
-    def permitted(self, sender: Sender, job_id: str) -> Steps[bool]:
-        rows: Iterable[Any] = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
-        runs: Iterable[Any] = yield Query(sa.select(t.run).where(t.run.c.job_id == job_id))
-        rights = yield from self._rights()
-        return any(covered(rights, sender, row) for row in (*rows, *runs))
+
+def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
+    refusals: dict[int, Refused] = {}
+    for n, (user, handler, queue, tenant) in enumerate(jobs):
+        job = SimpleNamespace(handler=handler, queue=queue, tenant=tenant, submitter=user)
+        if not (yield from allowed(Sender(user, ["submit"]), job)):
+            refusals[n] = forbidden(user, handler, queue, tenant)
+        elif not (yield from store.has_queue(queue)):
+            refusals[n] = yield from store.no_such_queue(queue)
+    return refusals
+
+
+def permitted(sender: Sender, job_id: str) -> Steps[bool]:
+    rows: Iterable[Any] = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
+    runs: Iterable[Any] = yield Query(sa.select(t.run).where(t.run.c.job_id == job_id))
+    rights = yield from all_rights()
+    return any(covered(rights, sender, row) for row in (*rows, *runs))

@@ -12,19 +12,27 @@ from rota.sched.model.run import Run
 from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
 from rota.sched.store.common.limits.find_turns import look
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.by_primary_key import portions
-from rota.sched.store.sql.claim import FREE_SCHEDULES, GOING
 from rota.sched.store.sql.held import unless_paused
-from rota.sched.store.sql.replaced import replacements, without_replaced
+from rota.sched.store.sql.limits import gates_of
+from rota.sched.store.sql.on_conflict import replacements, without_replaced
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import datetime
 
+    from rota.sched.store.sql.base import Base
 
-_r = t.run.c
+
+_j, _r = t.job.c, t.run.c
+GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
+"""The queues that are not paused, with their caps."""
+
+_ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED)
+FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
+"""Schedules that can continue, because their runs have ended. Backfilled runs do not count."""
+
 _HELD = sa.select(*t.RUN).where(_r.state == "held").order_by(_r.due_at).with_for_update(skip_locked=True)
 _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None))
 _SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
@@ -39,80 +47,80 @@ _BETWEEN = _BETWEEN.where(_r.limits < sa.bindparam("high")).order_by(_r.limits).
 _PROBES = _HELD.order_by(None).order_by(sa.func.coalesce(_r.begun_at, ""), _r.due_at)
 
 
-class Admission(Base):
-    """The runs that wait for their limits."""
+def occupied() -> Steps[list[Slot]]:
+    return [Slot(limits, state == "running", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
 
-    @staticmethod
-    def occupied() -> Steps[list[Slot]]:
-        return [Slot(limits, state == "running", *rest) for limits, state, *rest in (yield Query(_SLOTS))]
 
-    def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
-        jobs = sa.select(t.job.c.id).where(t.job.c.id.in_(ids))
-        locked = {job_id for (job_id,) in (yield Query(jobs))} - {
-            job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
-        }
-        under_way = _r.state.in_(states_that(is_under_way))
-        busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
-        taken = {job_id for (job_id,) in (yield Query(busy))}
-        if replaced := (
-            yield from replacements(taken)
-        ):  # their attempts may have ended before the replacement was committed
-            runs = yield from self.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
-            yield from self.write((yield from without_replaced(runs, (yield from self.now()))).values())
-        # The next tick of these schedules is about to be claimed, and goes before backfilled runs.
-        firing = {job.id for job in (yield Query(FREE_SCHEDULES.where(t.job.c.id.in_(ids))))}
-        return {*ids} - locked - taken - firing
+def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
+    jobs = sa.select(t.job.c.id).where(t.job.c.id.in_(ids))
+    locked = {job_id for (job_id,) in (yield Query(jobs))} - {
+        job_id for (job_id,) in (yield Query(jobs.with_for_update(skip_locked=True)))
+    }
+    under_way = _r.state.in_(states_that(is_under_way))
+    busy = sa.select(_r.job_id).where(_r.job_id.in_(ids), sa.or_(_PUBLISHED, under_way))
+    taken = {job_id for (job_id,) in (yield Query(busy))}
+    if replaced := (
+        yield from replacements(taken)
+    ):  # their attempts may have ended before the replacement was committed
+        runs = yield from store.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
+        yield from store.write((yield from without_replaced(runs, (yield from store.now()))).values())
+    # The next tick of these schedules is about to be claimed, and goes before backfilled runs.
+    firing = {job.id for job in (yield Query(FREE_SCHEDULES.where(t.job.c.id.in_(ids))))}
+    return {*ids} - locked - taken - firing
 
-    @staticmethod
-    def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
-        held = sa.select(sa.func.count()).where(_r.state == "held", _r.limits == limits, _r.due_at < due_at)
-        return min(most, (yield Query(held))[0][0])
 
-    @staticmethod
-    def lanes(most: int) -> Steps[list[HeldGroup]]:
-        return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]
+def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
+    held = sa.select(sa.func.count()).where(_r.state == "held", _r.limits == limits, _r.due_at < due_at)
+    return min(most, (yield Query(held))[0][0])
 
-    @staticmethod
-    def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
-        found: list[str] = []
-        while len(found) < most:
-            rows = yield Query(_BETWEEN, {"low": found[-1] if found else low, "high": high})
-            found += dict.fromkeys(gates for (gates,) in rows)
-            if len(rows) < _ROWS:
-                break
-        return found[:most]
 
-    @staticmethod
-    def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
-        rows = []
-        for some in portions(gates):
-            rows += yield Query(_GROUPS_IN, {"gates": some})
-        return [HeldGroup(limits, min(most, held), since) for limits, held, since in rows]
+def lanes(most: int) -> Steps[list[HeldGroup]]:
+    return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]
 
-    def withdraw_groups(self, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG002 - the gates have the name
-        now = yield from self.now()
-        runs = yield from self.lock_free_runs(_PUBLISHED, _r.state != "running", _r.limits.in_(gates))
-        yield from self.write(run.withdrawn(now) for run in runs)
 
-    def turns(self, now: datetime, most: int, *, dry: bool = True) -> Steps[Turns]:
-        """The held runs that may start now. Writes nothing."""
-        if not (yield Query(_ANY_HELD)):
-            return Turns({}, {}, AGAIN)
-        going = {name for name, _ in (yield Query(GOING))} - {*self.closed}
-        return (yield from look(self, self.bookmarks, going, now, most, dry=dry))
+def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
+    found: list[str] = []
+    while len(found) < most:
+        rows = yield Query(_BETWEEN, {"low": found[-1] if found else low, "high": high})
+        found += dict.fromkeys(gates for (gates,) in rows)
+        if len(rows) < _ROWS:
+            break
+    return found[:most]
 
-    def admit(self, member: int, most: int) -> Steps[list[Run]]:
-        """Starts held runs whose limits have room. If the limits of a run have changed, it has to pass them again."""
-        at = yield from self.lock_turns()
-        turns, runs = (yield from self.turns(at, most, dry=False)), []
-        for group, number in turns.take.items():
-            first = _PROBES if group in turns.probes else _HELD
-            runs += [Run(*row) for row in (yield Query(first.where(_r.limits == group.limits).limit(number)))]
-        passed = yield from self.gates_of(runs)
-        yield from self.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
-        starting = yield from unless_paused([run for run in runs if passed[run.key] == run.limits])
-        if states := turns.states_after(str(run.limits) for run in starting):
-            limits = yield from self.named_limits(list(states))
-            yield from self.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
-        starting = [run._replace(due_at=min(run.due_at, rfc3339(at))) for run in starting]  # see backfill.GIVE_WAY
-        return (yield from self.dispatch(starting, member, rfc3339(at)))
+
+def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
+    rows = []
+    for some in portions(gates):
+        rows += yield Query(_GROUPS_IN, {"gates": some})
+    return [HeldGroup(limits, min(most, held), since) for limits, held, since in rows]
+
+
+def withdraw_groups(store: Base, name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - the gates have the name
+    now = yield from store.now()
+    runs = yield from store.lock_free_runs(_PUBLISHED, _r.state != "running", _r.limits.in_(gates))
+    yield from store.write(run.withdrawn(now) for run in runs)
+
+
+def next_starts(store: Base, now: datetime, most: int, *, dry: bool = True) -> Steps[Turns]:
+    """The held runs that may start now. Writes nothing."""
+    if not (yield Query(_ANY_HELD)):
+        return Turns({}, {}, AGAIN)
+    going = {name for name, _ in (yield Query(GOING))} - {*store.closed}
+    return (yield from look(store, store.bookmarks, going, now, most, dry=dry))
+
+
+def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
+    """Starts held runs whose limits have room. If the limits of a run have changed, it has to pass them again."""
+    at = yield from store.lock_turns()
+    turns, runs = (yield from next_starts(store, at, most, dry=False)), []
+    for group, number in turns.take.items():
+        first = _PROBES if group in turns.probes else _HELD
+        runs += [Run(*row) for row in (yield Query(first.where(_r.limits == group.limits).limit(number)))]
+    passed = yield from gates_of(store, runs)
+    yield from store.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
+    starting = yield from unless_paused([run for run in runs if passed[run.key] == run.limits])
+    if states := turns.states_after(str(run.limits) for run in starting):
+        limits = yield from store.named_limits(list(states))
+        yield from store.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})
+    starting = [run._replace(due_at=min(run.due_at, rfc3339(at))) for run in starting]  # see backfill.GIVE_WAY
+    return (yield from store.dispatch(starting, member, rfc3339(at)))

@@ -11,7 +11,7 @@ from rota.sched.model.limits.gates import gates
 from rota.sched.model.planning import takes_turns
 from rota.sched.model.run import claimed
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.timing.plan import SERIES, series_end
 
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.backfill import Fill
     from rota.sched.model.run import Run
+    from rota.sched.store.sql.base import Base
     from rota.sched.timing.schedule import Schedule
 
 _r = t.run.c
@@ -27,43 +28,41 @@ _STATE = sa.case(((_r.state == "discarded") & _r.errors.contains(f'"{SPOILED}": 
 _RECORDED = sa.select(_r.scheduled_for, _STATE, _r.reason, sa.func.coalesce(_r.ended_at, _r.due_at), t.BACKFILLED)
 
 
-class Backfills(Base):
-    """The statements for `next_batch`."""
+def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:  # noqa: ARG001 - ticks have an index
+    mine = _RECORDED.where(_r.job_id == job_id)
+    earlier = mine.where(_r.scheduled_for < first, _r.state == "skipped", _r.reason.contains(SERIES))
+    rows = yield Query(earlier.order_by(_r.scheduled_for.desc()).limit(1))  # only the holder of the lock moves it
+    rows += yield Query(mine.where(_r.scheduled_for.between(first, last)))
+    return [Recorded(*row) for row in rows]
 
-    @staticmethod
-    def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:  # noqa: ARG004 - ticks have an index
-        mine = _RECORDED.where(_r.job_id == job_id)
-        earlier = mine.where(_r.scheduled_for < first, _r.state == "skipped", _r.reason.contains(SERIES))
-        rows = yield Query(earlier.order_by(_r.scheduled_for.desc()).limit(1))  # only the holder of the lock moves it
-        rows += yield Query(mine.where(_r.scheduled_for.between(first, last)))
-        return [Recorded(*row) for row in rows]
 
-    @staticmethod
-    def kept_seconds() -> Steps[float | None]:
-        return next((seconds for (seconds,) in (yield Query(sa.select(t.store.c.keep_s)))), None)
+def kept_seconds() -> Steps[float | None]:
+    return next((seconds for (seconds,) in (yield Query(sa.select(t.store.c.keep_s)))), None)
 
-    def add_fills(self, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
-        (job,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
-        runs = [
-            claimed(job, fill.tick, fill.due_at, fill.ready_at)._replace(
-                ready_at=fill.ready_at, catchup=True, backfill=fill.backfill
-            )
-            for fill in fills
-        ]
-        # The runs have their gates from the start, so they still take turns if their schedule ends before they are ready.
-        mine = gates((yield from self.limits_of([job]))(job), runs[0], alone=takes_turns(job.schedule))
-        replaced = yield from self.runs_of([run.key for run in runs])
-        yield from self.replace_rows([run._replace(limits=mine) for run in runs])
-        for old in replaced.values():
-            yield from self._move_series(schedule, old)
 
-    def _move_series(self, schedule: Schedule, old: Run) -> Steps[None]:
-        """Stores a replaced series of skipped ticks again, under the first of them that has no row."""
-        last = series_end(str(old.reason)) if old.state == "skipped" else None
-        if last is None:
-            return
-        within = (_r.job_id == old.job_id, _r.scheduled_for.between(old.scheduled_for, last))
-        taken = {tick for (tick,) in (yield Query(sa.select(_r.scheduled_for).where(*within)))}
-        if rest := rest_of_series(schedule, old.scheduled_for, str(old.reason), taken):
-            tick, reason = rest
-            yield from self.add([old._replace(scheduled_for=tick, due_at=tick, reason=reason)])
+def add_fills(store: Base, job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:
+    (job,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
+    runs = [
+        claimed(job, fill.tick, fill.due_at, fill.ready_at)._replace(
+            ready_at=fill.ready_at, catchup=True, backfill=fill.backfill
+        )
+        for fill in fills
+    ]
+    # The runs have their gates from the start, so they still take turns if their schedule ends before they are ready.
+    mine = gates((yield from limits_of(store, [job]))(job), runs[0], alone=takes_turns(job.schedule))
+    replaced = yield from store.runs_of([run.key for run in runs])
+    yield from store.replace_rows([run._replace(limits=mine) for run in runs])
+    for old in replaced.values():
+        yield from _move_series(store, schedule, old)
+
+
+def _move_series(store: Base, schedule: Schedule, old: Run) -> Steps[None]:
+    """Stores a replaced series of skipped ticks again, under the first of them that has no row."""
+    last = series_end(str(old.reason)) if old.state == "skipped" else None
+    if last is None:
+        return
+    within = (_r.job_id == old.job_id, _r.scheduled_for.between(old.scheduled_for, last))
+    taken = {tick for (tick,) in (yield Query(sa.select(_r.scheduled_for).where(*within)))}
+    if rest := rest_of_series(schedule, old.scheduled_for, str(old.reason), taken):
+        tick, reason = rest
+        yield from store.add([old._replace(scheduled_for=tick, due_at=tick, reason=reason)])

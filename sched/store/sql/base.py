@@ -1,7 +1,8 @@
-"""The base of all parts of the SQL store: its time, its numbers, and writes of runs."""
+"""What all parts of the SQL store share: its time, its numbers, and writes of runs."""
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -10,11 +11,11 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Superseded
 from rota.sched.model.run import Run
-from rota.sched.store.base import BaseStore
+from rota.sched.store.base import FullStore
 from rota.sched.store.common.limits.find_turns import Bookmarks
+from rota.sched.store.common.overdue import Watching
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
-from rota.sched.store.sql.shared import Shared
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Event
 
@@ -51,8 +52,8 @@ _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)
 
 
-class Base(BaseStore, Shared):
-    """The base of the store's parts."""
+class Base(FullStore, Watching):
+    """The SQL store as its parts see it."""
 
     dialect: str
     closed: Collection[str] = ()
@@ -121,6 +122,19 @@ class Base(BaseStore, Shared):
             numbers = yield from Base.numbers(len(dead))
             yield Query(_ADD_EVENTS, [_death(run, number) for run, number in zip(dead, numbers, strict=True)])
             yield from self.react(dead)
+
+    @abstractmethod
+    def react(self, dead: Sequence[Run]) -> Steps[None]:
+        """Stores the jobs for the `on_dead` of runs that have just died."""
+
+    def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:
+        """Gives each run a new dispatch number."""
+        if not runs:
+            return []
+        numbers = yield from self.numbers(len(runs))
+        given = [run.dispatched(number, member, now) for run, number in zip(runs, numbers, strict=True)]
+        yield from self.write(given)
+        return given
 
     @staticmethod
     def replace_rows(runs: Sequence[Run]) -> Steps[None]:

@@ -9,10 +9,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
+from rota.sched.store.transaction import Query, Steps
+from sqlalchemy.dialects import mysql
 from sqlalchemy.ext.compiler import compiles
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from sqlalchemy.sql.compiler import SQLCompiler
 
@@ -51,3 +53,10 @@ def _delete(element: Delete, compiler: SQLCompiler, **options: Any) -> str:
     if getattr(compiler.dialect, "is_mariadb", False):
         return f"SET STATEMENT sql_safe_updates = 1 FOR {text}"
     return f"DELETE /*+ INDEX({compiler.preparer.format_table(element.table)} PRIMARY) */{text.removeprefix('DELETE')}"
+
+
+def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[None]:
+    """Inserts the rows that do not exist, with empty values in the other columns. Locks all of them, and no gap."""
+    empty = {c.name: c.type.python_type() for c in table.c if not c.nullable}
+    key = table.primary_key.columns[0]
+    yield Query(mysql.insert(table).on_duplicate_key_update({key.name: key}), [empty | row for row in rows])

@@ -14,8 +14,9 @@ from rota.sched.model.needs import NEVER
 from rota.sched.model.run import claimed, never_ran
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.access import allowed
 from rota.sched.store.sql.by_primary_key import Delete
+from rota.sched.store.sql.handlers import add_queues
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -23,113 +24,121 @@ if TYPE_CHECKING:
 
     from rota.sched.model.access import Sender
     from rota.sched.model.edits import Cancel
+    from rota.sched.store.sql.base import Base
 
 
-class Changes(Base):
-    """The statements for `carry_out`: cancel, update, trigger and pause."""
+def cancel(store: Base, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+    now = yield from store.now()
+    job = tick is None and (yield from cancel_job(store, job_id, change.why, now))
+    runs, asked, running = yield from cancel_runs(store, job_id, change.why, now, tick, running=change.running)
+    return Cancelled(job, runs, asked, running)
 
-    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        now = yield from self.now()
-        job = tick is None and (yield from self.cancel_job(job_id, change.why, now))
-        runs, asked, running = yield from self.cancel_runs(job_id, change.why, now, tick, running=change.running)
-        return Cancelled(job, runs, asked, running)
 
-    def cancel_job(self, job_id: str, why: str, now: str) -> Steps[bool]:
-        """Cancels the future of a job. Returns whether it had one."""
-        rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
-        yield from self.end_jobs([job_id], now)
-        for row in rows:
-            tick = row.scheduled_for if row.next_run_at == rfc3339(NEVER) else None
-            yield from self.add([never_ran(row, "cancelled", why, now, tick)])
-        return bool(rows)
+def cancel_job(store: Base, job_id: str, why: str, now: str) -> Steps[bool]:
+    """Cancels the future of a job. Returns whether it had one."""
+    rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
+    yield from end_jobs([job_id], now)
+    for row in rows:
+        tick = row.scheduled_for if row.next_run_at == rfc3339(NEVER) else None
+        yield from store.add([never_ran(row, "cancelled", why, now, tick)])
+    return bool(rows)
 
-    @staticmethod
-    def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
-        """Deletes jobs. Keeps their names, so that people can still find them."""
-        j, until = t.job.c, shifted(now, FORMER_SECONDS)
-        named = yield Query(sa.select(j.name, j.id).where(j.id.in_(ids), j.name.is_not(None)))
-        yield Query(Delete(t.job).where(j.id.in_(ids)))
-        rows = [{"id": t.former_id(name), "job_id": id_, "until": until} for name, id_ in named]
-        if rows:
-            yield Query(Delete(t.former_name).where(t.former_name.c.id.in_([row["id"] for row in rows])))
-            yield Query(sa.insert(t.former_name), rows)
 
-    def cancel_runs(
-        self, job_id: str, why: str, now: str, tick: str | None = None, *, running: bool
-    ) -> Steps[tuple[int, int, int]]:
-        """Cancels live runs of a job. Returns the numbers of ended runs, of stop requests, and of runs that are still running."""
-        which = [] if tick is None else [t.run.c.scheduled_for == tick]
-        runs = yield from self.lock_runs(t.run.c.ended_at.is_(None), *which, job=job_id)
-        after = [run.cancelled(why, now, running=running) for run in runs]
-        yield from self.write(run for run, old in zip(after, runs, strict=True) if run != old)
-        busy = sum(run.live for run in after)
-        return len(runs) - busy, busy if running else 0, busy
+def end_jobs(ids: Sequence[str], now: str) -> Steps[None]:
+    """Deletes jobs. Keeps their names, so that people can still find them."""
+    j, until = t.job.c, shifted(now, FORMER_SECONDS)
+    named = yield Query(sa.select(j.name, j.id).where(j.id.in_(ids), j.name.is_not(None)))
+    yield Query(Delete(t.job).where(j.id.in_(ids)))
+    rows = [{"id": t.former_id(name), "job_id": id_, "until": until} for name, id_ in named]
+    if rows:
+        yield Query(Delete(t.former_name).where(t.former_name.c.id.in_([row["id"] for row in rows])))
+        yield Query(sa.insert(t.former_name), rows)
 
-    def hasten(self, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
-        runs = yield from self.lock_runs(t.run.c.scheduled_for.in_(list(begun)), job=job_id)
-        runs = [run for run in runs if run.state == "retrying" and run.begun_at == begun[run.scheduled_for]]
-        now = yield from self.now()
-        yield from self.write(run.hastened(now) for run in runs)
-        return [run.scheduled_for for run in runs]
 
-    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
-        rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
-        if not rows or not (yield from self.allowed(sender, rows[0])):
-            return None
-        row: Any = rows[0]
-        now = yield from self.now()
-        states = yield Query(sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None)))
-        values = {name: getattr(row, name) for name in StoredJob._fields if name not in {"now", "live"}}
-        for name in ("args", "schedule", "policy", "changes"):
-            values[name] = json.loads(values[name] or "null")
-        for name in ("created_at", "scheduled_for", "next_run_at"):
-            values[name] = datetime.fromisoformat(values[name])
-        values["changes"] = values["changes"] or []
-        return StoredJob(datetime.fromisoformat(now), live=len(states), **values)
+def cancel_runs(  # noqa: PLR0913 - a cancel, and its time
+    store: Base, job_id: str, why: str, now: str, tick: str | None = None, *, running: bool
+) -> Steps[tuple[int, int, int]]:
+    """Cancels live runs of a job. Returns the numbers of ended runs, of stop requests, and of runs that are still running."""
+    which = [] if tick is None else [t.run.c.scheduled_for == tick]
+    runs = yield from store.lock_runs(t.run.c.ended_at.is_(None), *which, job=job_id)
+    after = [run.cancelled(why, now, running=running) for run in runs]
+    yield from store.write(run for run, old in zip(after, runs, strict=True) if run != old)
+    busy = sum(run.live for run in after)
+    return len(runs) - busy, busy if running else 0, busy
 
-    def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-        yield from self.add_queues({columns["queue"]})
-        now = yield from self.now()
-        ((queue, by, paused),) = yield Query(
-            sa.select(t.job.c.queue, t.job.c.paused_by, t.job.c.paused).where(t.job.c.id == job_id).with_for_update()
-        )
-        due = rfc3339(columns["next_run_at"])
-        changed = {
-            **columns,
-            "schedule": t.json_text(columns["schedule"]),
-            "policy": t.json_text(columns["policy"]),
-            "scheduled_for": rfc3339(columns["scheduled_for"]),
-            "next_run_at": due if queue == columns["queue"] else max(due, now),
-            "paused": paused and by is not None,
-            "held": False,
-        }
-        if by is None:
-            changed["paused_reason"] = None
-        yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changed))
 
-    def add_run(self, job_id: str, at: datetime) -> Steps[None]:
-        ((row,), tick) = (yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())), rfc3339(at)
-        yield from self.add([claimed(row, tick, tick, tick)._replace(ready_at=tick)])
+def hasten(store: Base, job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+    runs = yield from store.lock_runs(t.run.c.scheduled_for.in_(list(begun)), job=job_id)
+    runs = [run for run in runs if run.state == "retrying" and run.begun_at == begun[run.scheduled_for]]
+    now = yield from store.now()
+    yield from store.write(run.hastened(now) for run in runs)
+    return [run.scheduled_for for run in runs]
 
-    def note(self, job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
-        ((known,),) = yield Query(sa.select(t.job.c.changes).where(t.job.c.id == job_id).with_for_update())
-        changes = json.dumps([*json.loads(known or "[]"), entry][-kept:], ensure_ascii=False)
-        yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changes=changes))
 
-    def wake(self, job_id: str, *, at_once: bool) -> Steps[None]:  # noqa: ARG002 - other stores need them
-        """Does nothing: schedulers look for due jobs at least once a second."""
-        yield from ()
+def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+    rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
+    if not rows or not (yield from allowed(sender, rows[0])):
+        return None
+    row: Any = rows[0]
+    now = yield from store.now()
+    states = yield Query(sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None)))
+    values = {name: getattr(row, name) for name in StoredJob._fields if name not in {"now", "live"}}
+    for name in ("args", "schedule", "policy", "changes"):
+        values[name] = json.loads(values[name] or "null")
+    for name in ("created_at", "scheduled_for", "next_run_at"):
+        values[name] = datetime.fromisoformat(values[name])
+    values["changes"] = values["changes"] or []
+    return StoredJob(datetime.fromisoformat(now), live=len(states), **values)
 
-    def lock_pause(self, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
-        table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
-        columns = (table.c[each] for each in ("paused", "paused_by", "paused_at", "paused_reason"))
-        rows = yield Query(sa.select(*columns).where(key == name).with_for_update())
-        return ((yield from self.clock()), Paused(*rows[0])) if rows else None
 
-    def write_pause(self, name: str, state: Paused, *, queue: bool) -> Steps[None]:
-        table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
-        whose = {"paused_by": state.by, "paused_at": state.at, "paused_reason": state.reason}
-        yield Query(sa.update(table).where(key == name).values(paused=state.paused, **whose))
-        if not (queue or state.paused):
-            late, now = t.job.c.next_run_at, (yield from self.now())
-            yield Query(sa.update(t.job).where(key == name, late < now).values(next_run_at=now))
+def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+    yield from add_queues(store, {columns["queue"]})
+    now = yield from store.now()
+    ((queue, by, paused),) = yield Query(
+        sa.select(t.job.c.queue, t.job.c.paused_by, t.job.c.paused).where(t.job.c.id == job_id).with_for_update()
+    )
+    due = rfc3339(columns["next_run_at"])
+    changed = {
+        **columns,
+        "schedule": t.json_text(columns["schedule"]),
+        "policy": t.json_text(columns["policy"]),
+        "scheduled_for": rfc3339(columns["scheduled_for"]),
+        "next_run_at": due if queue == columns["queue"] else max(due, now),
+        "paused": paused and by is not None,
+        "held": False,
+    }
+    if by is None:
+        changed["paused_reason"] = None
+    yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changed))
+
+
+def add_run(store: Base, job_id: str, at: datetime) -> Steps[None]:
+    ((row,), tick) = (yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())), rfc3339(at)
+    yield from store.add([claimed(row, tick, tick, tick)._replace(ready_at=tick)])
+
+
+def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
+    ((known,),) = yield Query(sa.select(t.job.c.changes).where(t.job.c.id == job_id).with_for_update())
+    changes = json.dumps([*json.loads(known or "[]"), entry][-kept:], ensure_ascii=False)
+    yield Query(sa.update(t.job).where(t.job.c.id == job_id).values(changes=changes))
+
+
+def wake(job_id: str, *, at_once: bool) -> Steps[None]:  # noqa: ARG001 - other stores need them
+    """Does nothing: schedulers look for due jobs at least once a second."""
+    yield from ()
+
+
+def lock_pause(store: Base, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
+    table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
+    columns = (table.c[each] for each in ("paused", "paused_by", "paused_at", "paused_reason"))
+    rows = yield Query(sa.select(*columns).where(key == name).with_for_update())
+    return ((yield from store.clock()), Paused(*rows[0])) if rows else None
+
+
+def write_pause(store: Base, name: str, state: Paused, *, queue: bool) -> Steps[None]:
+    table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
+    whose = {"paused_by": state.by, "paused_at": state.at, "paused_reason": state.reason}
+    yield Query(sa.update(table).where(key == name).values(paused=state.paused, **whose))
+    if not (queue or state.paused):
+        late, now = t.job.c.next_run_at, (yield from store.now())
+        yield Query(sa.update(t.job).where(key == name, late < now).values(next_run_at=now))

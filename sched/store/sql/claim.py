@@ -13,21 +13,22 @@ from rota.sched.base.ids import NAME, RunKey
 from rota.sched.model.run import Run, claimed
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, next_starts
 from rota.sched.store.sql.by_primary_key import Delete, portions
+from rota.sched.store.sql.limits import hold
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from rota.sched.store.sql.base import Base
+
 
 POLL_SECONDS = 1.0
 """The longest pause between two claims of a scheduler."""
 
 _j, _r = t.job.c, t.run.c
-GOING = sa.select(t.queue.c.name, t.queue.c.cap).where(~t.queue.c.paused)
-"""The queues that are not paused, with their caps."""
 _NOW: Any = sa.bindparam("now")
 _LIMIT: Any = sa.bindparam("limit")
 _QUEUE: Any = sa.bindparam("queue")
@@ -39,9 +40,6 @@ _DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.recurring).with_for_update(skip_lo
 _READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
 _CLAIMED = Delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
-_ALIVE = sa.exists().where(_r.ended_at.is_(None), _r.job_id == _j.id, ~t.BACKFILLED)
-FREE_SCHEDULES = sa.select(t.job).where(_j.recurring, _j.held, ~_j.paused, ~_ALIVE)
-"""Schedules that can continue, because their runs have ended. Backfilled runs do not count."""
 
 
 @lru_cache(maxsize=100)
@@ -59,66 +57,55 @@ def _next_due(queues: tuple[str, ...]) -> sa.CompoundSelect[Any]:
     return sa.union_all(*parts)
 
 
-class Claims(Base):
-    """Turns due jobs into runs, and gives runs their dispatch numbers."""
+@transaction()
+def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
+    regating = yield from catch_up(store)
+    yield from store.check_live(member)
+    store.closed = closed
+    now = yield from store.now()
+    caps = dict((yield Query(GOING)))
+    queues = [name for name in caps if name not in closed and NAME.fullmatch(name)]
+    next_due = yield from _due_times(queues)
+    due = {queue for (_, queue), at in next_due.items() if at <= now}
+    runs: list[Run] = []
+    new: set[RunKey] = set()
+    for queue in random.sample(sorted(due), len(due)):  # no queue always comes first
+        share = max(16, limit // len(due))
+        jobs = yield from _claim_jobs(store, queue, now, min(share, limit - len(runs)))
+        new.update(run.key for run in jobs)
+        runs += jobs
+        runs += yield from _claim_runs(queue, now, min(share, limit - len(runs)))
+    claims = len(runs)
+    runs = yield from store.dispatch((yield from hold(store, runs, new)), member, now)
+    turns = yield from next_starts(store, datetime.fromisoformat(now), limit)
+    firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
+    firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
+    later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
+    wait = 0.0 if claims or firing or regating else min(POLL_SECONDS, turns.wait, max(later, 0.02))
+    return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing, caps)
 
-    @transaction()
-    def claim(self, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
-        """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Skips the `closed` queues."""
-        regating = yield from catch_up(self)
-        yield from self.check_live(member)
-        self.closed = closed
-        now = yield from self.now()
-        caps = dict((yield Query(GOING)))
-        queues = [name for name in caps if name not in closed and NAME.fullmatch(name)]
-        next_due = yield from self._next_due(queues)
-        due = {queue for (_, queue), at in next_due.items() if at <= now}
-        runs: list[Run] = []
-        new: set[RunKey] = set()
-        for queue in random.sample(sorted(due), len(due)):  # no queue always comes first
-            share = max(16, limit // len(due))
-            jobs = yield from self._claim_jobs(queue, now, min(share, limit - len(runs)))
-            new.update(run.key for run in jobs)
-            runs += jobs
-            runs += yield from self._claim_runs(queue, now, min(share, limit - len(runs)))
-        claims = len(runs)
-        runs = yield from self.dispatch((yield from self.hold(runs, new)), member, now)
-        turns = yield from self.turns(datetime.fromisoformat(now), limit)
-        firing = any(kind == "schedule" and at <= now for (kind, _), at in next_due.items())
-        firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
-        later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
-        wait = 0.0 if claims or firing or regating else min(POLL_SECONDS, turns.wait, max(later, 0.02))
-        return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing, caps)
 
-    @transaction()
-    def next_due(self) -> Steps[str | None]:
-        """The time when something is due next. Only for tests that move the store's clock."""
-        return min((yield from self._next_due([name for name, _ in (yield Query(GOING))])).values(), default=None)
+@transaction()
+def next_due() -> Steps[str | None]:
+    """The time when something is due next. Only for tests that move the store's clock."""
+    return min((yield from _due_times([name for name, _ in (yield Query(GOING))])).values(), default=None)
 
-    @staticmethod
-    def _next_due(queues: Sequence[str]) -> Steps[dict[tuple[str, str], str]]:
-        found: dict[tuple[str, str], str] = {}
-        for some in (tuple(queues[n : n + 100]) for n in range(0, len(queues), 100)):
-            found |= {(kind, queue): at for kind, queue, at in (yield Query(_next_due(some))) if at is not None}
-        return found
 
-    def _claim_jobs(self, queue: str, now: str, limit: int) -> Steps[list[Run]]:
-        rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
-        if not rows:
-            return []
-        for ids in portions(row.id for row in rows):
-            yield Query(_CLAIMED, {"ids": ids})
-        return (yield from self.add([claimed(row, row.scheduled_for, row.next_run_at, now) for row in rows]))
+def _due_times(queues: Sequence[str]) -> Steps[dict[tuple[str, str], str]]:
+    found: dict[tuple[str, str], str] = {}
+    for some in (tuple(queues[n : n + 100]) for n in range(0, len(queues), 100)):
+        found |= {(kind, queue): at for kind, queue, at in (yield Query(_next_due(some))) if at is not None}
+    return found
 
-    @staticmethod
-    def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
-        return [Run(*row) for row in (yield Query(_READY, {"queue": queue, "now": now, "limit": max(0, limit)}))]
 
-    def dispatch(self, runs: Sequence[Run], member: int, now: str) -> Steps[list[Run]]:
-        """Gives each run a new dispatch number."""
-        if not runs:
-            return []
-        numbers = yield from self.numbers(len(runs))
-        given = [run.dispatched(number, member, now) for run, number in zip(runs, numbers, strict=True)]
-        yield from self.write(given)
-        return given
+def _claim_jobs(store: Base, queue: str, now: str, limit: int) -> Steps[list[Run]]:
+    rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
+    if not rows:
+        return []
+    for ids in portions(row.id for row in rows):
+        yield Query(_CLAIMED, {"ids": ids})
+    return (yield from store.add([claimed(row, row.scheduled_for, row.next_run_at, now) for row in rows]))
+
+
+def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
+    return [Run(*row) for row in (yield Query(_READY, {"queue": queue, "now": now, "limit": max(0, limit)}))]

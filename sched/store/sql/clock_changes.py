@@ -2,43 +2,40 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.planning import retimed
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.zones import zone_source
 
+if TYPE_CHECKING:
+    from rota.sched.store.sql.base import Base
 
-class ClockChanges(Base):
-    """Corrects the times of jobs and runs."""
 
-    @transaction()
-    def follow_clock(self) -> Steps[list[str]]:
-        """Corrects times that older zone rules have computed, or that lie ahead because the clock was set back."""
-        now, r = (yield from self.now()), t.run.c
-        (seen,) = yield Query(sa.select(t.store.c.kept_at, t.store.c.swept_at))
-        back = any(at and at > shifted(now, STEP_SECONDS) for at in seen)
-        lines = [f"the store's clock was set back to {now}"] if back else []
-        if back:
-            runs = yield from self.lock_runs(r.ended_at.is_(None))
-            yield from self.write(run.set_back(now) for run in runs)
-        rules = zone_source().iana
-        old = sa.and_(
-            t.job.c.recurring, sa.func.coalesce(t.job.c.zone_data, "") < rules, t.job.c.schedule.like('%"tz"%')
-        )
-        ahead = t.job.c.next_run_at > now
-        jobs: list[Any] = yield Query(sa.select(t.job).where(ahead if back else old).with_for_update(skip_locked=True))
-        moved = []
-        for job in jobs:
-            later = (r.job_id == job.id, r.scheduled_for > now, r.state != "skipped")
-            ((ran,),) = (yield Query(sa.select(sa.func.min(r.scheduled_for)).where(*later))) if back else [(None,)]
-            if changed := retimed(job, now, ran, back=back):
-                yield Query(sa.update(t.job).where(t.job.c.id == job.id).values(changed))
-            if changed.get("next_run_at", job.next_run_at) != job.next_run_at:
-                moved.append(job.name or job.id)
-        return [*lines, f"new due times: {', '.join(moved[:5])}{', ...' if len(moved) > 5 else ''}"] if moved else lines
+@transaction()
+def follow_clock(store: Base) -> Steps[list[str]]:
+    """Corrects times that older zone rules have computed, or that lie ahead because the clock was set back."""
+    now, r = (yield from store.now()), t.run.c
+    (seen,) = yield Query(sa.select(t.store.c.kept_at, t.store.c.swept_at))
+    back = any(at and at > shifted(now, STEP_SECONDS) for at in seen)
+    lines = [f"the store's clock was set back to {now}"] if back else []
+    if back:
+        runs = yield from store.lock_runs(r.ended_at.is_(None))
+        yield from store.write(run.set_back(now) for run in runs)
+    rules = zone_source().iana
+    old = sa.and_(t.job.c.recurring, sa.func.coalesce(t.job.c.zone_data, "") < rules, t.job.c.schedule.like('%"tz"%'))
+    ahead = t.job.c.next_run_at > now
+    jobs: list[Any] = yield Query(sa.select(t.job).where(ahead if back else old).with_for_update(skip_locked=True))
+    moved = []
+    for job in jobs:
+        later = (r.job_id == job.id, r.scheduled_for > now, r.state != "skipped")
+        ((ran,),) = (yield Query(sa.select(sa.func.min(r.scheduled_for)).where(*later))) if back else [(None,)]
+        if changed := retimed(job, now, ran, back=back):
+            yield Query(sa.update(t.job).where(t.job.c.id == job.id).values(changed))
+        if changed.get("next_run_at", job.next_run_at) != job.next_run_at:
+            moved.append(job.name or job.id)
+    return [*lines, f"new due times: {', '.join(moved[:5])}{', ...' if len(moved) > 5 else ''}"] if moved else lines

@@ -7,35 +7,34 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import ALWAYS_ON, Event, EventView
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rota.sched.store.sql.base import Base
+
 
 PORTION = 1000
 """The most events that a scheduler publishes at a time."""
 
 
-class EventOutbox(Base):
-    """Hands waiting events to a scheduler."""
+@transaction()
+def events(store: Base, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
+    """Returns how many events wait. This store has no events that could be switched on."""
+    assert not switch
+    ((waiting, first),) = yield Query(sa.select(sa.func.count(), sa.func.min(t.event.c.at)))
+    oldest = seconds_between(first, (yield from store.now())) if first else None
+    return EventView(dict.fromkeys(ALWAYS_ON, "always"), waiting, oldest)
 
-    @transaction()
-    def events(self, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
-        """Returns how many events wait. This store has no events that could be switched on."""
-        assert not switch
-        ((waiting, first),) = yield Query(sa.select(sa.func.count(), sa.func.min(t.event.c.at)))
-        oldest = seconds_between(first, (yield from self.now())) if first else None
-        return EventView(dict.fromkeys(ALWAYS_ON, "always"), waiting, oldest)
 
-    @transaction()
-    def next_events(self, member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
-        """Deletes published events, and returns the next ones. Only the oldest scheduler gets any."""
-        if published:
-            yield Query(sa.delete(t.event).where(t.event.c.number.in_(published)))
-        m, columns = t.member.c, [t.event.c[name] for name in Event._fields]
-        first = sa.select(sa.func.min(m.id)).where(m.kind == "scheduler", m.state == "live").scalar_subquery()
-        rows = yield Query(sa.select(*columns).where(first == member).order_by(t.event.c.number).limit(PORTION))
-        return [Event(*row) for row in rows]
+@transaction()
+def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
+    """Deletes published events, and returns the next ones. Only the oldest scheduler gets any."""
+    if published:
+        yield Query(sa.delete(t.event).where(t.event.c.number.in_(published)))
+    m, columns = t.member.c, [t.event.c[name] for name in Event._fields]
+    first = sa.select(sa.func.min(m.id)).where(m.kind == "scheduler", m.state == "live").scalar_subquery()
+    rows = yield Query(sa.select(*columns).where(first == member).order_by(t.event.c.number).limit(PORTION))
+    return [Event(*row) for row in rows]

@@ -6,34 +6,29 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from rota.sched.base.ids import IdRange
+    from rota.sched.store.sql.base import Base
 
 
-class FindJob(Base):
-    """Finds jobs by their name, their key or a prefix of their id."""
+def jobs_named(name: str) -> Steps[list[str]]:
+    return [job_id for (job_id,) in (yield Query(sa.select(t.job.c.id).where(t.job.c.name == name)))]
 
-    @staticmethod
-    def jobs_named(name: str) -> Steps[list[str]]:
-        return [job_id for (job_id,) in (yield Query(sa.select(t.job.c.id).where(t.job.c.name == name)))]
 
-    def jobs_with_key(self, key: str) -> Steps[list[str]]:
-        now = yield from self.now()
-        k, r, f = t.key.c, t.run.c, t.former_name.c
-        lives = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(
-            r.job_id == k.job_id, r.ended_at.is_(None)
-        )
-        rows = yield Query(sa.select(k.job_id).where(k.id == t.key_id(key), (k.until > now) | lives))
-        rows = rows or (yield Query(sa.select(f.job_id).where(f.id == t.former_id(key), f.until > now)))
-        return [job_id for (job_id,) in rows]
+def jobs_with_key(store: Base, key: str) -> Steps[list[str]]:
+    now = yield from store.now()
+    k, r, f = t.key.c, t.run.c, t.former_name.c
+    lives = sa.exists().where(t.job.c.id == k.job_id) | sa.exists().where(r.job_id == k.job_id, r.ended_at.is_(None))
+    rows = yield Query(sa.select(k.job_id).where(k.id == t.key_id(key), (k.until > now) | lives))
+    rows = rows or (yield Query(sa.select(f.job_id).where(f.id == t.former_id(key), f.until > now)))
+    return [job_id for (job_id,) in rows]
 
-    @staticmethod
-    def jobs_between(span: IdRange) -> Steps[list[str]]:
-        ids: set[str] = set()
-        for column in (t.job.c.id, t.run.c.job_id):
-            rows = yield Query(sa.select(column).distinct().where(column.between(*span)).order_by(column).limit(5))
-            ids.update(job_id for (job_id,) in rows)
-        return sorted(ids)[:5]
+
+def jobs_between(span: IdRange) -> Steps[list[str]]:
+    ids: set[str] = set()
+    for column in (t.job.c.id, t.run.c.job_id):
+        rows = yield Query(sa.select(column).distinct().where(column.between(*span)).order_by(column).limit(5))
+        ids.update(job_id for (job_id,) in rows)
+    return sorted(ids)[:5]

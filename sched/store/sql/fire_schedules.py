@@ -13,13 +13,17 @@ from rota.sched.model.limits import gates, only_alone
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
 from rota.sched.model.run import Run, claimed, expiry, never_ran
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.claim import DUE, FREE_SCHEDULES, GOING
+from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, admit
+from rota.sched.store.sql.changes import cancel_runs, end_jobs
+from rota.sched.store.sql.claim import DUE
+from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
+
+    from rota.sched.store.sql.base import Base
 
 
 _j, _r = t.job.c, t.run.c
@@ -40,89 +44,88 @@ def _alive(job_id: str) -> Steps[tuple[int, Beside | None]]:
     return len(own), Beside(min(admitted, default=None))
 
 
-class FireSchedules(Base):
-    """Advances due schedules."""
+@transaction()
+def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
+    yield from store.check_live(member)
+    admitted = yield from admit(store, member, limit)
+    now = yield from store.now()
+    queues = [name for name, _ in (yield Query(GOING)) if name not in store.closed]
+    rows = yield Query(_DUE_SCHEDULES, {"now": now, "limit": limit, "queues": queues})
+    rows += yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)).with_for_update(skip_locked=True))
+    ticks = TickPlan(datetime.fromisoformat(now))
+    for row in rows:
+        ahead = [datetime.fromisoformat(at) for at in json.loads(row.ahead or "[]")]
+        job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead)
+        live, beside = (yield from _alive(row.id)) if takes_turns(row.schedule) else (0, None)
+        ticks.add(job, live=live, beside=beside)
+    runs, cancelled = yield from apply(store, ticks, member)
+    dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
+    return Fired(dispatches, ticks.broken, len(ticks.skipped), cancelled)
 
-    @transaction()
-    def fire(self, member: int, limit: int) -> Steps[Fired]:
-        """Advances due schedules: their ticks become runs or are skipped. Also starts held runs whose limits have room."""
-        yield from self.check_live(member)
-        admitted = yield from self.admit(member, limit)
-        now = yield from self.now()
-        queues = [name for name, _ in (yield Query(GOING)) if name not in self.closed]
-        rows = yield Query(_DUE_SCHEDULES, {"now": now, "limit": limit, "queues": queues})
-        rows += yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)).with_for_update(skip_locked=True))
-        ticks = TickPlan(datetime.fromisoformat(now))
-        for row in rows:
-            ahead = [datetime.fromisoformat(at) for at in json.loads(row.ahead or "[]")]
-            job = Due(row.id, row.scheduled_for, row.schedule, row.runs_left, row.missed, row.zone_data, ahead)
-            live, beside = (yield from _alive(row.id)) if takes_turns(row.schedule) else (0, None)
-            ticks.add(job, live=live, beside=beside)
-        runs, cancelled = yield from self.apply(ticks, member)
-        dispatches = sorted(run.to_dispatch() for run in (*admitted, *runs))
-        return Fired(dispatches, ticks.broken, len(ticks.skipped), cancelled)
 
-    def apply(self, ticks: TickPlan, member: int | None) -> Steps[tuple[list[Run], int]]:
-        """Applies a plan for due schedules. Returns the runs to dispatch, and the number of runs that it cancelled."""
-        now, j, cancelled = rfc3339(ticks.now), t.job.c, 0
-        for job_id, at in sorted(ticks.replaced):
-            for own, *_ in (yield Query(_OWN, {"job": job_id})):
-                cancelled += (yield from self.cancel_runs(job_id, replaced_by(at), now, own, running=True))[0]
-        ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
-        rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
-        jobs, limits = {row.id: row for row in rows}, (yield from self.limits_of(rows))
-        new = []
-        for fire in ticks.fired:
-            job, tick = jobs[fire.job_id], rfc3339(fire.at)
-            run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
-            run = run._replace(catchup=fire.catchup, missed=fire.missed)
-            mine = gates(limits(job), run, alone=takes_turns(job.schedule))
-            # Unless it waits, its job has no other live run, so only other limits can hold it. A change lets it pass them later.
-            if mine is None or member is None or (only_alone(mine) and not fire.waits):
-                new.append(run._replace(limits=mine))
-            else:
-                new.append(run.held(mine))
-        yield from self.add(
-            [never_ran(jobs[skip.job_id], "skipped", skip.reason, now, rfc3339(skip.at)) for skip in ticks.skipped]
+def apply(store: Base, ticks: TickPlan, member: int | None) -> Steps[tuple[list[Run], int]]:
+    """Applies a plan for due schedules. Returns the runs to dispatch, and the number of runs that it cancelled."""
+    now, j, cancelled = rfc3339(ticks.now), t.job.c, 0
+    for job_id, at in sorted(ticks.replaced):
+        for own, *_ in (yield Query(_OWN, {"job": job_id})):
+            cancelled += (yield from cancel_runs(store, job_id, replaced_by(at), now, own, running=True))[0]
+    ids = {each.job_id for some in (ticks.moved, ticks.skipped, ticks.fired) for each in some}
+    rows: list[Any] = yield Query(sa.select(t.job).where(j.id.in_(ids)))
+    jobs, limits = {row.id: row for row in rows}, (yield from limits_of(store, rows))
+    new = []
+    for fire in ticks.fired:
+        job, tick = jobs[fire.job_id], rfc3339(fire.at)
+        run = claimed(job, tick, job.next_run_at if tick == job.scheduled_for else tick, now)
+        run = run._replace(catchup=fire.catchup, missed=fire.missed)
+        mine = gates(limits(job), run, alone=takes_turns(job.schedule))
+        # Unless it waits, its job has no other live run, so only other limits can hold it. A change lets it pass them later.
+        if mine is None or member is None or (only_alone(mine) and not fire.waits):
+            new.append(run._replace(limits=mine))
+        else:
+            new.append(run.held(mine))
+    yield from store.add(
+        [never_ran(jobs[skip.job_id], "skipped", skip.reason, now, rfc3339(skip.at)) for skip in ticks.skipped]
+    )
+    runs = [run for run in (yield from store.add(new)) if run.state == "waiting"]
+    yield from _give_way(store, {run.job_id for run in new if run.state == "held"}, now)
+    for move in ticks.moved:
+        left = jobs[move.job_id].runs_left
+        values = {
+            "scheduled_for": rfc3339(move.next),
+            "next_run_at": rfc3339(move.due),
+            "runs_left": None if left is None else left - move.runs,
+            "missed": move.missed,
+            "zone_data": move.zone_data,
+            "held": False,
+        }
+        yield Query(sa.update(t.job).where(j.id == move.job_id).values(values))
+    yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(held=True))
+    yield from end_jobs(ticks.over, now)
+    for job_id, reason in ticks.broken:
+        yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
+    return (runs if member is None else (yield from store.dispatch(runs, member, now))), cancelled
+
+
+def _give_way(store: Base, jobs: Collection[str], now: str) -> Steps[None]:
+    """Lets the held ticks of these schedules go before their backfilled runs (GIVE_WAY)."""
+    if not jobs:
+        return
+    unpublished = sa.or_(_r.state == "held", _r.ready_at.is_not(None))
+    untouched = (_r.ended_at.is_(None), _r.begun_at.is_(None), _r.due_at <= now)
+    runs = yield from store.lock_free_runs(_r.job_id.in_(jobs), t.BACKFILLED, unpublished, *untouched)
+    later = ((run, shifted(now, len(runs) * GIVE_WAY + n / 1e6)) for n, run in enumerate(runs, 1))
+    yield from store.write(run._replace(due_at=at, expires_at=expiry(at, run.policy)) for run, at in later)
+
+
+def settle_ticks(store: Base, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+    yield from apply(store, plan, None)
+    due = {rfc3339(tick): rfc3339(at) for tick, at in ready.items()}
+    runs = yield from store.lock_runs(t.run.c.scheduled_for.in_(due), job=job_id)
+    yield from store.write(
+        run._replace(
+            ready_at=due[run.scheduled_for] if run.state == "waiting" else None,
+            claimed_at=max(str(run.claimed_at), due[run.scheduled_for]),
+            scheduler=None,
         )
-        runs = [run for run in (yield from self.add(new)) if run.state == "waiting"]
-        yield from self._give_way({run.job_id for run in new if run.state == "held"}, now)
-        for move in ticks.moved:
-            left = jobs[move.job_id].runs_left
-            values = {
-                "scheduled_for": rfc3339(move.next),
-                "next_run_at": rfc3339(move.due),
-                "runs_left": None if left is None else left - move.runs,
-                "missed": move.missed,
-                "zone_data": move.zone_data,
-                "held": False,
-            }
-            yield Query(sa.update(t.job).where(j.id == move.job_id).values(values))
-        yield Query(sa.update(t.job).where(j.id.in_(ticks.held)).values(held=True))
-        yield from self.end_jobs(ticks.over, now)
-        for job_id, reason in ticks.broken:
-            yield Query(sa.update(t.job).where(j.id == job_id).values(paused=True, held=False, paused_reason=reason))
-        return (runs if member is None else (yield from self.dispatch(runs, member, now))), cancelled
-
-    def _give_way(self, jobs: Collection[str], now: str) -> Steps[None]:
-        """Lets the held ticks of these schedules go before their backfilled runs (GIVE_WAY)."""
-        if not jobs:
-            return
-        unpublished = sa.or_(_r.state == "held", _r.ready_at.is_not(None))
-        untouched = (_r.ended_at.is_(None), _r.begun_at.is_(None), _r.due_at <= now)
-        runs = yield from self.lock_free_runs(_r.job_id.in_(jobs), t.BACKFILLED, unpublished, *untouched)
-        later = ((run, shifted(now, len(runs) * GIVE_WAY + n / 1e6)) for n, run in enumerate(runs, 1))
-        yield from self.write(run._replace(due_at=at, expires_at=expiry(at, run.policy)) for run, at in later)
-
-    def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
-        yield from self.apply(plan, None)
-        due = {rfc3339(tick): rfc3339(at) for tick, at in ready.items()}
-        runs = yield from self.lock_runs(t.run.c.scheduled_for.in_(due), job=job_id)
-        yield from self.write(
-            run._replace(
-                ready_at=due[run.scheduled_for] if run.state == "waiting" else None,
-                claimed_at=max(str(run.claimed_at), due[run.scheduled_for]),
-                scheduler=None,
-            )
-            for run in runs
-        )
+        for run in runs
+    )

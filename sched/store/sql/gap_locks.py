@@ -8,35 +8,27 @@ finds a row, or stays between two. No other transaction ever sees a placeholder 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, cast
 
 import sqlalchemy as sa
 from rota.sched.model.edits import Cancelled
-from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import locking
-from rota.sched.store.transaction import Query, Steps, apart, transaction
-from sqlalchemy.dialects import mysql
+from rota.sched.store.sql.by_primary_key import insert_missing, locking
+from rota.sched.store.sql.changes import cancel_job, cancel_runs
+from rota.sched.store.sql.handlers import add_queues_apart
+from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Mapping
 
-    from rota.sched.base.ids import IdRange
     from rota.sched.model.access import Sender
     from rota.sched.model.edits import Cancel
     from rota.sched.model.job import NewJob
     from rota.sched.store.common.changes import StoredJob
+    from rota.sched.store.sql.base import Base
 
-DIALECTS = {"mysql", "mariadb"}
 _FIRST, _LAST = "0", "z"
 """These sort before and after all ticks."""
-
-
-def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[None]:
-    """Inserts the rows that do not exist, with empty values in the other columns. Locks all of them, and no gap."""
-    empty = {c.name: c.type.python_type() for c in table.c if not c.nullable}
-    key = table.primary_key.columns[0]
-    yield Query(mysql.insert(table).on_duplicate_key_update({key.name: key}), [empty | row for row in rows])
 
 
 def reserve_keys(ids: Collection[str]) -> Steps[None]:
@@ -45,30 +37,27 @@ def reserve_keys(ids: Collection[str]) -> Steps[None]:
         yield from insert_missing(t.key, [{"id": each} for each in sorted(ids)])
 
 
-class Jobs(Keys, Protocol):
-    """The statements of the store that `LatestKeys` builds on."""
-
-    def now(self) -> Steps[str]: ...
-    def cancel_job(self, job_id: str, why: str, now: str) -> Steps[bool]: ...
-    def cancel_runs(
-        self, job_id: str, why: str, now: str, tick: str | None, *, running: bool
-    ) -> Steps[tuple[int, int, int]]: ...
+def latest(store: Base) -> Base:
+    """The store with statements that see the latest state of a job, which stays locked until the commit."""
+    return cast("Base", _Latest(store))
 
 
 @dataclass(frozen=True, slots=True)
-class LatestKeys:
-    """The statements for `take_over`. They see the latest state of the job that has the key, which stays locked until the commit."""
+class _Latest:
+    store: Base
 
-    store: Jobs
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.store, name)
 
-    def lock_key(self, job: NewJob) -> Steps[str | None]:
-        return self.store.lock_key(job)
+    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+        if not (yield from _lock_job(job_id)):
+            return None
+        row = yield from self.store.lock_job(job_id, sender)
+        return row and row._replace(live=len((yield from _live_ticks(job_id))))
 
-    def free_key(self, job: NewJob) -> Steps[None]:
-        return self.store.free_key(job)
-
-    def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
-        return self.store.jobs_between(span)
+    def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+        yield from add_queues_apart(self.store, {columns["queue"]})
+        yield from self.store.redefine(job_id, columns)
 
     def note_replaced(self, job_id: str, replacement: str) -> Steps[None]:
         yield from insert_missing(t.replaced_job, [{"job_id": job_id}])
@@ -98,39 +87,14 @@ class LatestKeys:
         job = (
             tick is None
             and (yield from _lock_job(job_id))
-            and (yield from self.store.cancel_job(job_id, change.why, now))
+            and (yield from cancel_job(self.store, job_id, change.why, now))
         )
         counts = [(0, 0, 0)]
         for each in (yield from _live_ticks(job_id)):
             if tick in {None, each}:
-                counts += [(yield from self.store.cancel_runs(job_id, change.why, now, each, running=change.running))]
+                counts += [(yield from cancel_runs(self.store, job_id, change.why, now, each, running=change.running))]
         runs, asked, running = map(sum, zip(*counts, strict=True))
         return Cancelled(job, runs, asked, running)
-
-
-@dataclass(frozen=True, slots=True)
-class LatestChanges:
-    """The statements of a store for `carry_out`. They see the latest state of the job, which stays locked until the commit."""
-
-    store: Any
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.store, name)
-
-    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
-        if not (yield from _lock_job(job_id)):
-            return None
-        row: StoredJob | None = yield from self.store.lock_job(job_id, sender)
-        return row and row._replace(live=len((yield from _live_ticks(job_id))))
-
-    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        return LatestKeys(self.store).cancel(job_id, tick, change)
-
-    def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-        """A new queue in the caller's transaction would hold up the workers of that queue."""
-        if queues := (yield from self.store.missing_queues({columns["queue"]})):
-            apart(self.store, transaction()(self.store.add_queues)(queues))
-        yield from self.store.redefine(job_id, columns)
 
 
 def _lock_job(job_id: str) -> Steps[bool]:

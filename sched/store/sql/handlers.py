@@ -11,132 +11,146 @@ import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
 from rota.sched.store.common.limits.declarations import announce_handlers
-from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.sql.by_primary_key import insert_missing
+from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.transaction import Query, Steps, apart, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from rota.sched.base.errors import NotFound
+    from rota.sched.store.sql.base import Base
 
 
 CAP = 20_000
 """The default cap of a queue on runs that are published but have not begun."""
 
 
-class Handlers(Base):
-    """Announced handlers and queues."""
+def missing_queues(names: Collection[str]) -> Steps[list[str]]:
+    known = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.name.in_(names))))}
+    return sorted({*names} - known)
 
-    @staticmethod
-    def missing_queues(names: Collection[str]) -> Steps[list[str]]:
-        known = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.name.in_(names))))}
-        return sorted({*names} - known)
 
-    def add_queues(self, names: Collection[str]) -> Steps[bool]:
-        """Creates queues that do not exist yet. Returns True."""
-        new = [{"name": name, "paused": False, "cap": CAP} for name in (yield from self.missing_queues(names))]
-        if new and self.dialect in gap_locks.DIALECTS:  # the snapshot of a caller's transaction may lack a queue
-            yield from gap_locks.insert_missing(t.queue, new)
-        elif new:
-            yield Query(sa.insert(t.queue), new)
-        return True
+def add_queues(store: Base, names: Collection[str]) -> Steps[bool]:
+    """Creates queues that do not exist yet. Returns True."""
+    new = [{"name": name, "paused": False, "cap": CAP} for name in (yield from missing_queues(names))]
+    if new and store.dialect in MYSQL:  # the snapshot of a caller's transaction may lack a queue
+        yield from insert_missing(t.queue, new)
+    elif new:
+        yield Query(sa.insert(t.queue), new)
+    return True
 
-    @transaction()
-    def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
-        """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
-        return (yield from self._announce(handlers, queues, None))
 
-    @transaction()
-    def declare(self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
-        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
-        return (yield from self._announce(handlers, queues, [] if member is None else [member]))
+def add_queues_apart(store: Base, names: Collection[str]) -> Steps[bool]:
+    """Returns whether all queues exist. A new row in the caller's transaction would hold up the workers of its queue."""
+    missing = yield from missing_queues(names)
+    return not missing or bool(apart(store, transaction()(add_queues)(store, missing)))
 
-    def _announce(
-        self, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
-    ) -> Steps[list[Clash]]:
-        yield from announce_handlers(self, handlers, members, lambda rows: self._write_handlers(rows, queues))
-        names = {h.name for h in handlers}
-        return [clash for clash in (yield from self.clashes()) if clash.handler in names]
 
-    def _write_handlers(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
-        now = yield from self.now()
-        yield from self.add_queues({*queues, *(h.queue for h in handlers)})
-        rows = [
-            {
-                "name": h.name,
-                "app": h.app,
-                "queue": h.queue,
-                "seen_at": now,
-                "args_schema": json.dumps(dict(h.schema)),
-                "options": json.dumps(dict(h.options)),
-                "declarations": json.dumps(h.declarations),
-            }
-            for h in handlers
-        ]
-        served = [{"queue": queue, "app": app, "seen_at": now} for queue in queues for app in {h.app for h in handlers}]
-        for table, new in ((t.handler, rows), (t.served, served)):
-            keys = [tuple(row[column.name] for column in table.primary_key) for row in new]
-            if new:
-                yield Query(sa.delete(table).where(sa.tuple_(*table.primary_key).in_(sorted(keys))))
-                yield Query(sa.insert(table), new)
+@transaction()
+def announce(store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
+    """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
+    return (yield from _announce(store, handlers, queues, None))
 
-    def announced(self, names: Sequence[str] | None) -> Steps[list[Announced]]:
-        return (yield from self._announced("", names))
 
-    @staticmethod
-    def write_declarations_of(row: Announced) -> Steps[None]:
-        mine = (t.handler.c.name == row.name, t.handler.c.app == row.app)
-        yield Query(
-            sa.update(t.handler)
-            .where(*mine)
-            .values(options=json.dumps(dict(row.options)), declarations=json.dumps(row.declarations))
+@transaction()
+def declare(
+    store: Base, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+) -> Steps[list[Clash]]:
+    return (yield from _announce(store, handlers, queues, [] if member is None else [member]))
+
+
+def _announce(
+    store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
+) -> Steps[list[Clash]]:
+    yield from announce_handlers(store, handlers, members, lambda rows: _write_handlers(store, rows, queues))
+    names = {h.name for h in handlers}
+    return [clash for clash in (yield from current_clashes(store)) if clash.handler in names]
+
+
+def _write_handlers(store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
+    now = yield from store.now()
+    yield from add_queues(store, {*queues, *(h.queue for h in handlers)})
+    rows = [
+        {
+            "name": h.name,
+            "app": h.app,
+            "queue": h.queue,
+            "seen_at": now,
+            "args_schema": json.dumps(dict(h.schema)),
+            "options": json.dumps(dict(h.options)),
+            "declarations": json.dumps(h.declarations),
+        }
+        for h in handlers
+    ]
+    served = [{"queue": queue, "app": app, "seen_at": now} for queue in queues for app in {h.app for h in handlers}]
+    for table, new in ((t.handler, rows), (t.served, served)):
+        keys = [tuple(row[column.name] for column in table.primary_key) for row in new]
+        if new:
+            yield Query(sa.delete(table).where(sa.tuple_(*table.primary_key).in_(sorted(keys))))
+            yield Query(sa.insert(table), new)
+
+
+def announced(names: Sequence[str] | None) -> Steps[list[Announced]]:
+    return (yield from _announced_since("", names))
+
+
+def write_declarations_of(row: Announced) -> Steps[None]:
+    mine = (t.handler.c.name == row.name, t.handler.c.app == row.app)
+    yield Query(
+        sa.update(t.handler)
+        .where(*mine)
+        .values(options=json.dumps(dict(row.options)), declarations=json.dumps(row.declarations))
+    )
+
+
+def live_workers() -> Steps[list[int]]:
+    m = t.member.c
+    return [member for (member,) in (yield Query(sa.select(m.id).where(m.state == "live", m.kind == "worker")))]
+
+
+def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
+    return latest((yield from _announced_since("")), names)
+
+
+def current_clashes(store: Base) -> Steps[list[Clash]]:
+    """Handler names that several apps use at present."""
+    since = shifted((yield from store.now()), -LATELY.total_seconds())
+    return clashes((yield from _announced_since(since)))
+
+
+def _announced_since(since: str, names: Sequence[str] | None = None) -> Steps[list[Announced]]:
+    """The handlers that apps have announced since then, the latest first."""
+    queues, h = (yield from served(since)), t.handler.c
+    named = [] if names is None else [h.name.in_(names)]
+    rows = yield Query(sa.select(t.handler).where(h.seen_at > since, *named).order_by(h.seen_at.desc(), h.app))
+    return [
+        Announced(
+            row.name,
+            row.app,
+            row.queue,
+            json.loads(row.args_schema),
+            json.loads(row.options),
+            datetime.fromisoformat(row.seen_at),
+            sorted(queues[row.app]),
+            json.loads(row.declarations or "null"),
         )
+        for row in rows
+    ]
 
-    @staticmethod
-    def live_workers() -> Steps[list[int]]:
-        m = t.member.c
-        return [member for (member,) in (yield Query(sa.select(m.id).where(m.state == "live", m.kind == "worker")))]
 
-    def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
-        return latest((yield from self._announced("")), names)
+def served(since: str = "") -> Steps[defaultdict[str, set[str]]]:
+    """The queues that the workers of each app have served since then."""
+    queues: defaultdict[str, set[str]] = defaultdict(set)
+    for app, queue in (yield Query(sa.select(t.served.c.app, t.served.c.queue).where(t.served.c.seen_at > since))):
+        queues[app].add(queue)
+    return queues
 
-    def clashes(self) -> Steps[list[Clash]]:
-        """Handler names that several apps use at present."""
-        since = shifted((yield from self.now()), -LATELY.total_seconds())
-        return clashes((yield from self._announced(since)))
 
-    def _announced(self, since: str, names: Sequence[str] | None = None) -> Steps[list[Announced]]:
-        """The handlers that apps have announced since then, the latest first."""
-        queues, h = (yield from self._served(since)), t.handler.c
-        named = [] if names is None else [h.name.in_(names)]
-        rows = yield Query(sa.select(t.handler).where(h.seen_at > since, *named).order_by(h.seen_at.desc(), h.app))
-        return [
-            Announced(
-                row.name,
-                row.app,
-                row.queue,
-                json.loads(row.args_schema),
-                json.loads(row.options),
-                datetime.fromisoformat(row.seen_at),
-                sorted(queues[row.app]),
-                json.loads(row.declarations or "null"),
-            )
-            for row in rows
-        ]
+def no_such_queue(name: str) -> Steps[NotFound]:
+    return unknown("queue", name, sorted(set().union(*(yield from served()).values())))
 
-    @staticmethod
-    def _served(since: str = "") -> Steps[defaultdict[str, set[str]]]:
-        """The queues that the workers of each app have served since then."""
-        queues: defaultdict[str, set[str]] = defaultdict(set)
-        for app, queue in (yield Query(sa.select(t.served.c.app, t.served.c.queue).where(t.served.c.seen_at > since))):
-            queues[app].add(queue)
-        return queues
 
-    def no_such_queue(self, name: str) -> Steps[NotFound]:
-        return unknown("queue", name, sorted(set().union(*(yield from self._served()).values())))
-
-    @staticmethod
-    def has_queue(name: str) -> Steps[bool]:
-        return bool((yield Query(sa.select(t.queue.c.name).where(t.queue.c.name == name))))
+def has_queue(name: str) -> Steps[bool]:
+    return bool((yield Query(sa.select(t.queue.c.name).where(t.queue.c.name == name))))

@@ -27,44 +27,44 @@ _PAUSED = sa.select(_j.id, _j.paused_at).where(
 )
 
 
-class HeldRuns(Base):
-    """Users' changes to held runs."""
+def lock_unpublished(store: Base, job_id: str) -> Steps[list[str]]:
+    runs = yield from store.lock_runs(sa.or_(_r.state == "held", _r.ready_at.is_not(None)), job=job_id)
+    return [run.scheduled_for for run in runs]
 
-    def lock_unpublished(self, job_id: str) -> Steps[list[str]]:
-        runs = yield from self.lock_runs(sa.or_(_r.state == "held", _r.ready_at.is_not(None)), job=job_id)
-        return [run.scheduled_for for run in runs]
 
-    def unclaim(self, job_id: str, tick: str) -> Steps[None]:
-        (run,) = (yield from self.runs_of([RunKey(job_id, tick)])).values()
-        yield from self.forget([run.key])
-        row = {
-            **{name: getattr(run, name) for name in INHERITED},
-            **dict.fromkeys(("recurring", "paused", "held"), False),
-            "id": job_id,
-            "scheduled_for": tick,
-            "next_run_at": run.due_at,
-            "created_at": min(run.due_at, str(run.claimed_at)),
-            "version": 1,
-        }
-        yield Query(sa.insert(t.job), [row])
+def unclaim(store: Base, job_id: str, tick: str) -> Steps[None]:
+    (run,) = (yield from store.runs_of([RunKey(job_id, tick)])).values()
+    yield from store.forget([run.key])
+    row = {
+        **{name: getattr(run, name) for name in INHERITED},
+        **dict.fromkeys(("recurring", "paused", "held"), False),
+        "id": job_id,
+        "scheduled_for": tick,
+        "next_run_at": run.due_at,
+        "created_at": min(run.due_at, str(run.claimed_at)),
+        "version": 1,
+    }
+    yield Query(sa.insert(t.job), [row])
 
-    def write_held(self, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
-        if not runs:
-            return
-        changes, now = {RunKey(job_id, run.tick): run for run in runs}, (yield from self.now())
-        changed = []
-        for key, old in (yield from self.runs_of(changes)).items():
-            _, limits, by, at, reason, again = changes[key]
-            run = old._replace(paused_by=by, paused_at=at, paused_reason=reason)
-            changed.append(run.withdrawn(now)._replace(limits=limits) if again else run.held(limits))
-        yield from self.write(changed)
 
-    def inherit(self, job_id: str, ticks: Sequence[str]) -> Steps[None]:
-        ((queue, args, policy),) = yield Query(sa.select(_j.queue, _j.args, _j.policy).where(_j.id == job_id))
-        runs = (yield from self.runs_of([RunKey(job_id, tick) for tick in ticks])).values()
-        yield from self.write(
-            run._replace(queue=queue, args=args, policy=policy, expires_at=expiry(run.due_at, policy)) for run in runs
-        )
+def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
+    if not runs:
+        return
+    changes, now = {RunKey(job_id, run.tick): run for run in runs}, (yield from store.now())
+    changed = []
+    for key, old in (yield from store.runs_of(changes)).items():
+        _, limits, by, at, reason, again = changes[key]
+        run = old._replace(paused_by=by, paused_at=at, paused_reason=reason)
+        changed.append(run.withdrawn(now)._replace(limits=limits) if again else run.held(limits))
+    yield from store.write(changed)
+
+
+def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
+    ((queue, args, policy),) = yield Query(sa.select(_j.queue, _j.args, _j.policy).where(_j.id == job_id))
+    runs = (yield from store.runs_of([RunKey(job_id, tick) for tick in ticks])).values()
+    yield from store.write(
+        run._replace(queue=queue, args=args, policy=policy, expires_at=expiry(run.due_at, policy)) for run in runs
+    )
 
 
 def unless_paused(admitted: Sequence[Run]) -> Steps[list[Run]]:

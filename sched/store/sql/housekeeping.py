@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
 from rota.sched.model.job import KEY_RECHECK_SECONDS
-from rota.sched.store.common.waiters import forget_edges, settle_all
-from rota.sched.store.sql import checkpoints
+from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.by_primary_key import Delete, portions
-from rota.sched.store.sql.replaced import LIVE_OR_DEAD
+from rota.sched.store.sql.clock_changes import follow_clock
+from rota.sched.store.sql.on_conflict import LIVE_OR_DEAD
+from rota.sched.store.sql.overdue import check_expected
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rota.sched.store.common.waiters import Waiting
     from rota.sched.store.protocol import AsyncLink, DropQueues
+    from rota.sched.store.sql.base import Base
 
 
 SERVED_SECONDS = 7 * 86_400.0
@@ -30,64 +30,63 @@ MEMBER_SECONDS = 2 * 86_400.0
 """Members are kept this long after they have ended."""
 
 
-class Housekeeping(Base):
-    """Maintenance that each scheduler runs once a minute."""
+async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
+    """Corrects stored times, finds overdue schedules, and drops old history, expired keys and unused queues.
 
-    async def keep_house(self, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
-        """Corrects stored times, finds overdue schedules, and drops old history, expired keys and unused queues.
+    Returns log lines.
+    """
+    lines = [*await link.run(follow_clock(store)), *await link.run(check_expected(store))]
+    unused = await link.run(_unused(store))
+    gone = await link.run(_forget_queues(store, await drop(unused))) if unused else []
+    if gone:
+        lines.append(f"deleted queues without jobs or workers: {', '.join(gone)}")
+    ended, before = 0, await link.run(_old_before(store, keep))
+    if before and (await settle_all(store, link)).locked:  # a waiter may need an outcome from these days
+        before = ""
+    while gone_now := await link.run(_forget(store, keep, before)):
+        ended += gone_now
+    await forget_edges(store, link)
+    return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
 
-        Returns log lines.
-        """
-        lines = [*await link.run(self.follow_clock()), *await link.run(self.check_expected())]
-        unused = await link.run(self._unused())
-        gone = await link.run(self._forget_queues(await drop(unused))) if unused else []
-        if gone:
-            lines.append(f"deleted queues without jobs or workers: {', '.join(gone)}")
-        waiting, ended, before = cast("Waiting", self), 0, await link.run(self._old_before(keep))
-        if before and (await settle_all(waiting, link)).locked:  # a waiter may need an outcome from these days
-            before = ""
-        while gone_now := await link.run(self._forget(keep, before)):
-            ended += gone_now
-        await forget_edges(waiting, link)
-        return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
 
-    @transaction(reads=True)
-    def _old_before(self, keep: float) -> Steps[str]:
-        """The first day that ended less than `keep` seconds ago. Empty if history has no earlier one."""
-        before = shifted((yield from self.now()), -keep)[:10]
-        return before if (yield Query(_ended_before(before).limit(1))) else ""
+@transaction(reads=True)
+def _old_before(store: Base, keep: float) -> Steps[str]:
+    """The first day that ended less than `keep` seconds ago. Empty if history has no earlier one."""
+    before = shifted((yield from store.now()), -keep)[:10]
+    return before if (yield Query(_ended_before(before).limit(1))) else ""
 
-    @transaction()
-    def _forget(self, keep: float, before: str) -> Steps[int]:
-        """Deletes a portion of the runs that ended `before` a day, expired keys and old members."""
-        now, m = (yield from self.now()), t.member.c
-        if gone := [(job_id, tick) for job_id, tick in (yield Query(_ended_before(before).limit(PORTION)))]:
-            yield from self.forget(gone)
-        yield from _forget_keys(now)
-        yield from checkpoints.forget()
-        for table in (t.replaced_job, t.key_runner):
-            yield from _forget_with_jobs(table)
-        yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
-        yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
-        yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
-        return len(gone)
 
-    @transaction()
-    def _unused(self) -> Steps[list[str]]:
-        """The queues without jobs, runs and workers."""
-        served = sa.select(t.served.c.queue).where(
-            t.served.c.seen_at > shifted((yield from self.now()), -SERVED_SECONDS)
-        )
-        live = sa.select(t.run.c.queue).where(LIVE_OR_DEAD)
-        used = (served, live, sa.select(t.job.c.queue), sa.select(t.handler.c.queue))
-        idle = (~t.queue.c.paused, *(t.queue.c.name.not_in(names) for names in used))
-        return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.name).where(*idle))))
+@transaction()
+def _forget(store: Base, keep: float, before: str) -> Steps[int]:
+    """Deletes a portion of the runs that ended `before` a day, expired keys and old members."""
+    now, m = (yield from store.now()), t.member.c
+    if gone := [(job_id, tick) for job_id, tick in (yield Query(_ended_before(before).limit(PORTION)))]:
+        yield from store.forget(gone)
+    yield from _forget_keys(now)
+    yield from _forget_checkpoints()
+    for table in (t.replaced_job, t.key_runner):
+        yield from _forget_with_jobs(table)
+    yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
+    yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))
+    yield Query(sa.update(t.store).values(kept_at=now, keep_s=keep))
+    return len(gone)
 
-    @transaction()
-    def _forget_queues(self, names: Sequence[str]) -> Steps[list[str]]:
-        gone = sorted({*names} & {*(yield from self._unused().steps())})
-        yield Query(Delete(t.queue).where(t.queue.c.name.in_(gone)))
-        return gone
+
+@transaction()
+def _unused(store: Base) -> Steps[list[str]]:
+    """The queues without jobs, runs and workers."""
+    served = sa.select(t.served.c.queue).where(t.served.c.seen_at > shifted((yield from store.now()), -SERVED_SECONDS))
+    live = sa.select(t.run.c.queue).where(LIVE_OR_DEAD)
+    used = (served, live, sa.select(t.job.c.queue), sa.select(t.handler.c.queue))
+    idle = (~t.queue.c.paused, *(t.queue.c.name.not_in(names) for names in used))
+    return sorted(name for (name,) in (yield Query(sa.select(t.queue.c.name).where(*idle))))
+
+
+@transaction()
+def _forget_queues(store: Base, names: Sequence[str]) -> Steps[list[str]]:
+    gone = sorted({*names} & {*(yield from _unused(store).steps())})
+    yield Query(Delete(t.queue).where(t.queue.c.name.in_(gone)))
+    return gone
 
 
 def _ended_before(day: str) -> sa.Select[Any]:
@@ -117,3 +116,12 @@ def _forget_keys(now: str) -> Steps[None]:
             yield Query(sa.update(t.key).where(k.id.in_(kept)).values(until=now))
         if gone := [key for key, job_id in some if job_id not in there]:
             yield Query(Delete(t.key).where(t.key.c.id.in_(gone)))
+
+
+def _forget_checkpoints() -> Steps[None]:
+    """Deletes the checkpoints of ticks that neither a redrive nor a backfill can run again."""
+    c, r = t.run_checkpoint.c, t.run.c
+    run = sa.exists().where(r.job_id == c.job_id, r.scheduled_for == c.scheduled_for)
+    gap = sa.exists().where(t.job.c.id == c.job_id) & ~run.where(r.state == "succeeded")
+    for job_id, tick in (yield Query(sa.select(c.job_id, c.scheduled_for).where(~run.where(LIVE_OR_DEAD), ~gap))):
+        yield Query(sa.delete(t.run_checkpoint).where(c.job_id == job_id, c.scheduled_for == tick))

@@ -16,7 +16,6 @@ from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
 from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.by_primary_key import portions
 from rota.sched.store.transaction import Query, Steps
 
@@ -25,6 +24,7 @@ if TYPE_CHECKING:
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.limits.admission import HeldGroup
+    from rota.sched.store.sql.base import Base
 
 
 _j, _r = t.job.c, t.run.c
@@ -41,117 +41,118 @@ _IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
 _HELD = sa.select(*t.RUN).where(_r.state == "held")
 
 
-class Limits(Base):
-    """Stores limits, and holds the runs that have some."""
+def clock(store: Base) -> Steps[datetime]:
+    return datetime.fromisoformat((yield from store.now()))
 
-    def clock(self) -> Steps[datetime]:
-        return datetime.fromisoformat((yield from self.now()))
 
-    def lock_turns(self) -> Steps[datetime]:
-        yield Query(sa.select(t.store.c.id).with_for_update())
-        return (yield from self.clock())
+def lock_turns(store: Base) -> Steps[datetime]:
+    yield Query(sa.select(t.store.c.id).with_for_update())
+    return (yield from store.clock())
 
-    @staticmethod
-    def known_limits() -> Steps[dict[str, StoredLimit]]:
-        return {name: StoredLimit(name, **json.loads(rules)) for name, rules in (yield Query(_LIMITS))}
 
-    @staticmethod
-    def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
-        rows = []
-        for some in portions(names):
-            rows += yield Query(_NAMED, {"names": some})
-        return {name: StoredLimit(name, **json.loads(rules)) for name, rules in rows}
+def known_limits() -> Steps[dict[str, StoredLimit]]:
+    return {name: StoredLimit(name, **json.loads(rules)) for name, rules in (yield Query(_LIMITS))}
 
-    def limits_of(self, runs: Iterable[Any]) -> Steps[Callable[[Any], list[StoredLimit]]]:
-        """Reads the limits that these runs or jobs may have. Returns a function that gives them for each."""
-        kinds = {(run.queue, run.handler, run.tenant) for run in runs}
-        declared: defaultdict[str, set[str]] = defaultdict(set)
-        for some in portions({handler for _, handler, _ in kinds}):
-            for handler, options, versions in (yield Query(_OPTIONS, {"names": some})):
-                found = json.loads(versions or f"[{options}]")
-                declared[handler] |= {each["limit"]["name"] for each in found if each.get("limit")}
-        names = {(q, handler, tenant): [*declared[handler], *place_limits(q, tenant)] for q, handler, tenant in kinds}
-        known = yield from self.named_limits({name for some in names.values() for name in some})
-        return lambda run: [known[name] for name in names[run.queue, run.handler, run.tenant] if name in known]
 
-    @staticmethod
-    def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
-        rows = []
-        for name, limit in limits.items():
-            yield Query(sa.delete(t.limit).where(t.limit.c.name == name))
-            if not limit.useless:
-                rules = asdict(limit)
-                del rules["name"]
-                rows.append({"name": name, "rules": json.dumps(rules)})
-        if rows:
-            yield Query(sa.insert(t.limit), rows)
+def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+    rows = []
+    for some in portions(names):
+        rows += yield Query(_NAMED, {"names": some})
+    return {name: StoredLimit(name, **json.loads(rules)) for name, rules in rows}
 
-    def withdraw(self, name: str | None) -> Steps[None]:
-        # Waits for claims that do not know a new limit yet.
-        live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
-        yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
-        runs = yield from self.lock_free_runs(_r.state.in_(states_that(is_admitted)), _HAS_MESSAGE)
-        limits, now = (yield from self.limits_of(runs)), (yield from self.now())
-        outside_ = [run for run in runs if outside(limits(run), run, name)]
-        yield from self.write(run.withdrawn(now) for run in outside_ if run.state != "running")
-        # Running runs continue, but count from now on.
-        counted = [run for run in outside_ if run.state == "running"]
-        yield from self.write(run._replace(limits=gates(limits(run), run, alone=is_alone(run))) for run in counted)
 
-    @staticmethod
-    def regating() -> Steps[Progress | None]:
-        rows: list[Any] = yield Query(sa.select(t.regating))
-        return next((Progress(row.after_job and (row.after_job, row.after_tick), row.again) for row in rows), None)
+def limits_of(store: Base, runs: Iterable[Any]) -> Steps[Callable[[Any], list[StoredLimit]]]:
+    """Reads the limits that these runs or jobs may have. Returns a function that gives them for each."""
+    kinds = {(run.queue, run.handler, run.tenant) for run in runs}
+    declared: defaultdict[str, set[str]] = defaultdict(set)
+    for some in portions({handler for _, handler, _ in kinds}):
+        for handler, options, versions in (yield Query(_OPTIONS, {"names": some})):
+            found = json.loads(versions or f"[{options}]")
+            declared[handler] |= {each["limit"]["name"] for each in found if each.get("limit")}
+    names = {(q, handler, tenant): [*declared[handler], *place_limits(q, tenant)] for q, handler, tenant in kinds}
+    known = yield from store.named_limits({name for some in names.values() for name in some})
+    return lambda run: [known[name] for name in names[run.queue, run.handler, run.tenant] if name in known]
 
-    @staticmethod
-    def note_regating(progress: Progress | None) -> Steps[None]:
-        yield Query(sa.delete(t.regating))
-        if progress is not None:
-            job, tick = progress.after or (None, None)
-            yield Query(sa.insert(t.regating).values(name="pass", again=progress.again, after_job=job, after_tick=tick))
 
-    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
-        job_id, tick = after or ("", "")
-        later = (_r.ended_at.is_(None), _r.job_id >= job_id, sa.or_(_r.job_id > job_id, _r.scheduled_for > tick))
-        runs = [
-            Run(*row) for row in (yield Query(_HELD.where(*later).order_by(_r.job_id, _r.scheduled_for).limit(most)))
-        ]
-        locked, skipped = yield from self.free_runs_of((yield from self._new_gates(runs)))
-        new, now = (yield from self._new_gates(list(locked.values()))), (yield from self.now())
-        yield from self.write(
-            locked[key].held(mine) if mine else locked[key].withdrawn(now) for key, mine in new.items()
-        )
-        return Progress(runs[-1].key if len(runs) == most else None, bool(skipped))
+def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
+    rows = []
+    for name, limit in limits.items():
+        yield Query(sa.delete(t.limit).where(t.limit.c.name == name))
+        if not limit.useless:
+            rules = asdict(limit)
+            del rules["name"]
+            rows.append({"name": name, "rules": json.dumps(rules)})
+    if rows:
+        yield Query(sa.insert(t.limit), rows)
 
-    def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
-        runs = []
-        for group, number in take.items():
-            rows = yield Query(_HELD.where(_r.limits == group.limits).order_by(_r.due_at).limit(number))
-            runs += [Run(*row) for row in rows]
-        new = yield from self._new_gates(runs)
-        return {str(run.limits) for run in runs if run.key in new}
 
-    def _new_gates(self, runs: Sequence[Run]) -> Steps[dict[RunKey, str | None]]:
-        """The gates of those held runs whose own are out of date. A paused run gets its gates when it is resumed."""
-        held = [run for run in runs if run.state == "held" and not str(run.limits).startswith(PAUSED_PREFIX)]
-        new = yield from self.gates_of(held)
-        return {run.key: new[run.key] for run in held if new[run.key] != run.limits}
+def withdraw(store: Base, name: str | None) -> Steps[None]:
+    # Waits for claims that do not know a new limit yet.
+    live = (t.member.c.kind == "scheduler", t.member.c.state == "live")
+    yield Query(sa.select(t.member.c.id).where(*live).order_by(t.member.c.id).with_for_update())
+    runs = yield from store.lock_free_runs(_r.state.in_(states_that(is_admitted)), _HAS_MESSAGE)
+    limits, now = (yield from limits_of(store, runs)), (yield from store.now())
+    outside_ = [run for run in runs if outside(limits(run), run, name)]
+    yield from store.write(run.withdrawn(now) for run in outside_ if run.state != "running")
+    # Running runs continue, but count from now on.
+    counted = [run for run in outside_ if run.state == "running"]
+    yield from store.write(run._replace(limits=gates(limits(run), run, alone=is_alone(run))) for run in counted)
 
-    def hold(self, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
-        """Holds the runs that have limits. Returns the others."""
-        limits = yield from self.gates_of(runs, new)
-        yield from self.write(run.held(mine) for run in runs if (mine := limits[run.key]))
-        self.bookmarks.note(filter(None, limits.values()))
-        return [run._replace(limits=None) for run in runs if not limits[run.key]]
 
-    def gates_of(self, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:
-        """The limits that each run has to pass. `new` has the runs that one-off jobs have just become."""
-        if not runs:
-            return {}
-        limits = yield from self.limits_of(runs)
-        schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
-        alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
-        if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
-            alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
-        own = {run.key for run in runs if run.job_id in ended and is_alone(run)}
-        return {run.key: gates(limits(run), run, alone=run.job_id in alone or run.key in own) for run in runs}
+def regating() -> Steps[Progress | None]:
+    rows: list[Any] = yield Query(sa.select(t.regating))
+    return next((Progress(row.after_job and (row.after_job, row.after_tick), row.again) for row in rows), None)
+
+
+def note_regating(progress: Progress | None) -> Steps[None]:
+    yield Query(sa.delete(t.regating))
+    if progress is not None:
+        job, tick = progress.after or (None, None)
+        yield Query(sa.insert(t.regating).values(name="pass", again=progress.again, after_job=job, after_tick=tick))
+
+
+def regate(store: Base, after: Sequence[str] | None, most: int) -> Steps[Progress]:
+    job_id, tick = after or ("", "")
+    later = (_r.ended_at.is_(None), _r.job_id >= job_id, sa.or_(_r.job_id > job_id, _r.scheduled_for > tick))
+    runs = [Run(*row) for row in (yield Query(_HELD.where(*later).order_by(_r.job_id, _r.scheduled_for).limit(most)))]
+    locked, skipped = yield from store.free_runs_of((yield from _new_gates(store, runs)))
+    new, now = (yield from _new_gates(store, list(locked.values()))), (yield from store.now())
+    yield from store.write(locked[key].held(mine) if mine else locked[key].withdrawn(now) for key, mine in new.items())
+    return Progress(runs[-1].key if len(runs) == most else None, bool(skipped))
+
+
+def outdated(store: Base, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+    runs = []
+    for group, number in take.items():
+        rows = yield Query(_HELD.where(_r.limits == group.limits).order_by(_r.due_at).limit(number))
+        runs += [Run(*row) for row in rows]
+    new = yield from _new_gates(store, runs)
+    return {str(run.limits) for run in runs if run.key in new}
+
+
+def _new_gates(store: Base, runs: Sequence[Run]) -> Steps[dict[RunKey, str | None]]:
+    """The gates of those held runs whose own are out of date. A paused run gets its gates when it is resumed."""
+    held = [run for run in runs if run.state == "held" and not str(run.limits).startswith(PAUSED_PREFIX)]
+    new = yield from gates_of(store, held)
+    return {run.key: new[run.key] for run in held if new[run.key] != run.limits}
+
+
+def hold(store: Base, runs: Sequence[Run], new: Collection[RunKey]) -> Steps[list[Run]]:
+    """Holds the runs that have limits. Returns the others."""
+    limits = yield from gates_of(store, runs, new)
+    yield from store.write(run.held(mine) for run in runs if (mine := limits[run.key]))
+    store.bookmarks.note(filter(None, limits.values()))
+    return [run._replace(limits=None) for run in runs if not limits[run.key]]
+
+
+def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> Steps[dict[RunKey, str | None]]:
+    """The limits that each run has to pass. `new` has the runs that one-off jobs have just become."""
+    if not runs:
+        return {}
+    limits = yield from limits_of(store, runs)
+    schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
+    alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
+    if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
+        alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
+    own = {run.key for run in runs if run.job_id in ended and is_alone(run)}
+    return {run.key: gates(limits(run), run, alone=run.job_id in alone or run.key in own) for run in runs}

@@ -9,69 +9,67 @@ import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated
 from rota.sched.store.common.limits.declarations import settle_limits, unsettled
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rota.sched.store.sql.base import Base
     from rota.sched.store.values import NewMember
 
 
-class Members(Base):
-    """Members. Only sweeps decide whether a lease has expired."""
+@transaction()
+def join(store: Base, new: NewMember) -> Steps[int]:
+    yield Query(sa.select(t.store.c.id).with_for_update())  # one after the other, so that each reads its own id
+    now, m = (yield from store.now()), t.member.c
+    values = {"kind": new.kind, "host": new.host, "pid": new.pid, "version": new.version, "lease_s": new.lease}
+    times = {"started_at": now, "beat_at": now}
+    yield Query(sa.insert(t.member).values(**values, **times, state="live", watermark=0, stats="{}"))
+    ((member,),) = yield Query(sa.select(sa.func.max(m.id)).where(m.host == new.host, m.pid == new.pid))
+    return int(member)
 
-    @transaction()
-    def join(self, new: NewMember) -> Steps[int]:
-        """Adds a process as a live member and returns its new id."""
-        yield Query(sa.select(t.store.c.id).with_for_update())  # one after the other, so that each reads its own id
-        now, m = (yield from self.now()), t.member.c
-        values = {"kind": new.kind, "host": new.host, "pid": new.pid, "version": new.version, "lease_s": new.lease}
-        times = {"started_at": now, "beat_at": now}
-        yield Query(sa.insert(t.member).values(**values, **times, state="live", watermark=0, stats="{}"))
-        ((member,),) = yield Query(sa.select(sa.func.max(m.id)).where(m.host == new.host, m.pid == new.pid))
-        return int(member)
 
-    @transaction(reads=True)
-    def figures(self) -> Steps[list[Mapping[str, Any]]]:
-        """The `stats` of the live members' last heartbeats."""
-        rows = yield Query(sa.select(t.member.c.stats).where(t.member.c.state == "live"))
-        return [json.loads(stats) for (stats,) in rows]
+@transaction(reads=True)
+def figures() -> Steps[list[Mapping[str, Any]]]:
+    rows = yield Query(sa.select(t.member.c.stats).where(t.member.c.state == "live"))
+    return [json.loads(stats) for (stats,) in rows]
 
-    @transaction()
-    def beat(self, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
-        """Records a heartbeat and returns the store's time. Returns None if the member is no longer live."""
-        now = yield from self.now()
-        return now if (yield from self._report(member, now, stats, watermark, beat_at=now)) else None
 
-    @transaction()
-    def leave(self, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None) -> Steps[None]:
-        """Ends a membership. Does nothing if it has ended already."""
-        now = yield from self.now()
-        yield from self._report(member, now, stats, watermark, state="left", ended_at=now)
-        if (yield from unsettled(self, left=True)):
-            yield from settle_limits(self, left=True)
+@transaction()
+def beat(store: Base, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
+    """Records a heartbeat and returns the store's time. Returns None if the member is no longer live."""
+    now = yield from store.now()
+    return now if (yield from _report(member, now, stats, watermark, beat_at=now)) else None
 
-    @staticmethod
-    def _report(
-        member: int, now: str, stats: Mapping[str, Any] | None, watermark: int | None, **changed: str
-    ) -> Steps[bool]:
-        """Updates the row of a member, with its figures for the store's current day. Returns whether it is live."""
-        mine = (t.member.c.id == member, t.member.c.state == "live")
-        rows = yield Query(sa.select(t.member.c.watermark).where(*mine).with_for_update())
-        if rows:
-            rest = {"day": now[:10], **(stats or {})}
-            figures = (
-                {} if stats is None else {"trends": t.json_text(rest.pop("trends", None)), "stats": json.dumps(rest)}
-            )
-            mark = max(rows[0][0], watermark or 0)
-            yield Query(sa.update(t.member).where(*mine).values(**changed, **figures, watermark=mark))
-        return bool(rows)
 
-    @transaction()
-    def identity(self) -> Steps[str]:
-        """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
-        ((identity, version),) = yield Query(sa.select(t.store.c.id, t.store.c.version))
-        if remedy := t.remedy_for(version):
-            raise NotMigrated(f"the store has schema {version}, and this version of Rota needs {t.VERSION}; {remedy}")
-        return str(identity)
+@transaction()
+def leave(
+    store: Base, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None
+) -> Steps[None]:
+    now = yield from store.now()
+    yield from _report(member, now, stats, watermark, state="left", ended_at=now)
+    if (yield from unsettled(store, left=True)):
+        yield from settle_limits(store, left=True)
+
+
+def _report(
+    member: int, now: str, stats: Mapping[str, Any] | None, watermark: int | None, **changed: str
+) -> Steps[bool]:
+    """Updates the row of a member, with its figures for the store's current day. Returns whether it is live."""
+    mine = (t.member.c.id == member, t.member.c.state == "live")
+    rows = yield Query(sa.select(t.member.c.watermark).where(*mine).with_for_update())
+    if rows:
+        rest = {"day": now[:10], **(stats or {})}
+        figures = {} if stats is None else {"trends": t.json_text(rest.pop("trends", None)), "stats": json.dumps(rest)}
+        mark = max(rows[0][0], watermark or 0)
+        yield Query(sa.update(t.member).where(*mine).values(**changed, **figures, watermark=mark))
+    return bool(rows)
+
+
+@transaction()
+def identity() -> Steps[str]:
+    """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
+    ((identity, version),) = yield Query(sa.select(t.store.c.id, t.store.c.version))
+    if remedy := t.remedy_for(version):
+        raise NotMigrated(f"the store has schema {version}, and this version of Rota needs {t.VERSION}; {remedy}")
+    return str(identity)

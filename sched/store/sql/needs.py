@@ -1,4 +1,4 @@
-"""Statements for jobs that wait for jobs in the SQL store (`sched/store/common/submit_needs.py` and `waiters.py`)."""
+"""Statements for jobs that wait for jobs in the SQL store (`sched/store/common/needs`)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge, is_waiting
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
+from rota.sched.store.sql.changes import cancel_job
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from rota.sched.store.common.waiters import Place
+    from rota.sched.store.common.needs.waiters import Place
+    from rota.sched.store.sql.base import Base
 
 _e, _j, _r = t.need.c, t.job.c, t.run.c
 _KEY = (_e.waiter, _e.place, _e.member)
@@ -62,169 +63,167 @@ def _by_ids(statement: Callable[[list[str]], Any], ids: Iterable[str]) -> Steps[
     return rows
 
 
-class Edges(Base):
-    """The table `rota_need`."""
+def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
+    rows = yield from _by_ids(lambda ids: sa.select(_e.waiter).where(_e.waiter.in_(ids), _e.place == 0), waiters)
+    return {waiter for (waiter,) in rows}
 
-    keeps_needs = True
 
-    @staticmethod
-    def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
-        rows = yield from _by_ids(lambda ids: sa.select(_e.waiter).where(_e.waiter.in_(ids), _e.place == 0), waiters)
-        return {waiter for (waiter,) in rows}
+def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
+    """Once a schedule has ended, only the number of its runs tells it from a job that ran once."""
 
-    @staticmethod
-    def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
-        """Once a schedule has ended, only the number of its runs tells it from a job that ran once."""
+    def counts(some: list[str]) -> Any:
+        jobs = sa.select(_j.id, sa.case((_j.recurring, 2), else_=1)).where(_j.id.in_(some))
+        runs = sa.select(_r.job_id, sa.func.count()).where(_r.job_id.in_(some)).group_by(_r.job_id)
+        return sa.union_all(jobs, runs)
 
-        def counts(some: list[str]) -> Any:
-            jobs = sa.select(_j.id, sa.case((_j.recurring, 2), else_=1)).where(_j.id.in_(some))
-            runs = sa.select(_r.job_id, sa.func.count()).where(_r.job_id.in_(some)).group_by(_r.job_id)
-            return sa.union_all(jobs, runs)
+    found = Counter[str]()
+    for job_id, runs in (yield from _by_ids(counts, ids)):
+        found[job_id] += runs
+    return {job_id: "schedule" if found[job_id] else UNKNOWN for job_id in ids if found[job_id] != 1}
 
-        found = Counter[str]()
-        for job_id, runs in (yield from _by_ids(counts, ids)):
-            found[job_id] += runs
-        return {job_id: "schedule" if found[job_id] else UNKNOWN for job_id in ids if found[job_id] != 1}
 
-    @staticmethod
-    def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
-        rows = yield from _by_ids(lambda ids: sa.select(*_KEY, _e.regardless).where(_e.member.in_(ids)), members)
-        return [Edge(*row) for row in rows]
+def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
+    rows = yield from _by_ids(lambda ids: sa.select(*_KEY, _e.regardless).where(_e.member.in_(ids)), members)
+    return [Edge(*row) for row in rows]
 
-    @staticmethod
-    def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
-        rows = yield from _by_ids(lambda some: sa.select(_r.job_id, _r.state).where(_r.job_id.in_(some)), ids)
-        return {job_id for job_id, state in rows if state == "cancelled"}
 
-    def lock_edges(self) -> Steps[None]:
-        yield from self.numbers(1)
+def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
+    rows = yield from _by_ids(lambda some: sa.select(_r.job_id, _r.state).where(_r.job_id.in_(some)), ids)
+    return {job_id for job_id, state in rows if state == "cancelled"}
 
-    def add_edges(self, edges: Sequence[Edge]) -> Steps[None]:
-        now = yield from self.now()
-        for some in portions(edges):
-            yield Query(sa.insert(t.need), [e._asdict() | {"checked_at": None if e.place else now} for e in some])
 
-    @staticmethod
-    def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
-        rows = yield from _by_ids(lambda ids: sa.select(_e.waiter, _e.outcome).where(_e.member.in_(ids)), members)
-        return list({waiter for waiter, outcome in rows if outcome is None})
+def lock_edges(store: Base) -> Steps[None]:
+    yield from store.numbers(1)
 
-    def first_open(self, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
-        rows = []
-        for waiter in waiters:
-            rows += yield Query(_FIRST_OPEN, {"waiter": waiter, "most": each})
-        return (yield from self._open_edges(rows))
 
-    def open_after(self, after: Place | None, most: int) -> Steps[list[OpenEdge]]:
-        if after is None:
-            rows = yield Query(_OPEN.order_by(*(column.desc() for column in _KEY)), {"most": most})
-        else:
-            rows = (yield Query(_OPEN.where(_after(after)).order_by(*_KEY), {"most": most})) if after[1] >= 0 else []
-            rows += yield Query(_OPEN.where(_e.waiter > after[0]).order_by(*_KEY), {"most": most - len(rows)})
-        return (yield from self._open_edges(rows))
+def add_edges(store: Base, edges: Sequence[Edge]) -> Steps[None]:
+    now = yield from store.now()
+    for some in portions(edges):
+        yield Query(sa.insert(t.need), [e._asdict() | {"checked_at": None if e.place else now} for e in some])
 
-    def _open_edges(self, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
-        now, edges = (yield from self.now()) if any(row[-1] for row in rows) else "", []
-        for *edge, state, retry_at in rows:
-            seconds = max(seconds_between(now, retry_at), 0) if retry_at else 0
-            published = state in STATES and is_admitted(state)
-            edges.append(
-                OpenEdge._make((*edge, state if state in _NOT_ENDED else None, seconds if published else None))
-            )
-        return edges
 
-    @staticmethod
-    def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
-        def jobs(some: list[str]) -> Any:
-            return sa.select(_j.id, _j.policy).where(_j.id.in_(some))
+def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
+    rows = yield from _by_ids(lambda ids: sa.select(_e.waiter, _e.outcome).where(_e.member.in_(ids)), members)
+    return list({waiter for waiter, outcome in rows if outcome is None})
 
-        mine = dict((yield from _by_ids(lambda some: locking(jobs(some), t.job, skip_locked=True), ids)))
-        locked = dict((yield from _by_ids(jobs, set(ids) - mine.keys())))
-        return {each: is_waiting(json.loads(mine.get(each) or "{}")) for each in ids if each not in locked}
 
-    @staticmethod
-    def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
-        def ends(ids: list[str]) -> Any:
-            worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
-            return sa.select(_r.job_id, _r.state, _r.reason, _r.result, _r.goes_on, worker).where(_r.job_id.in_(ids))
+def first_open(store: Base, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+    rows = []
+    for waiter in waiters:
+        rows += yield Query(_FIRST_OPEN, {"waiter": waiter, "most": each})
+    return (yield from _open_edges(store, rows))
 
-        found = {job_id: end for job_id, *end in (yield from _by_ids(ends, {edge.member for edge in edges}))}
-        notes, failures = [], []
-        for edge in sorted(edges, key=itemgetter(0, 1, 2)):
-            # A member that was dead a moment ago has no run if a redrive and a pause have made it a job again.
-            missing = ["scheduled" if edge.state else UNKNOWN, None, None, False, None]
-            outcome, reason, result, goes_on, worker = found.get(edge.member, missing)
-            if edge._replace(state=outcome if outcome in _NOT_ENDED else None).ended:
-                if (result == NO_RESULT or goes_on) and worker == "live":
-                    continue
-                notes.append({**_key(edge), "outcome": outcome, "reason": reason, "result": result})
-                if outcome != "succeeded" and not edge.regardless:
-                    failures.append(Failure(edge.waiter, edge.member, outcome, reason))
-        if notes:
-            yield Query(sa.update(t.need).where(_SAME, _IS_OPEN), notes)
-        return len(notes), failures
 
-    def note_first(self, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
-        return (
-            yield from self.note_ends([edge for edge in (yield from self.first_open([waiter], most)) if edge.ended])
-        )
+def open_after(store: Base, after: Place | None, most: int) -> Steps[list[OpenEdge]]:
+    if after is None:
+        rows = yield Query(_OPEN.order_by(*(column.desc() for column in _KEY)), {"most": most})
+    else:
+        rows = (yield Query(_OPEN.where(_after(after)).order_by(*_KEY), {"most": most})) if after[1] >= 0 else []
+        rows += yield Query(_OPEN.where(_e.waiter > after[0]).order_by(*_KEY), {"most": most - len(rows)})
+    return (yield from _open_edges(store, rows))
 
-    @staticmethod
-    def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
-        found = set()
-        for waiter in waiters:
-            found |= {each for (each,) in (yield Query(_HAS_OPEN, {"waiter": waiter}))}
-        return found
 
-    @staticmethod
-    def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
-        revived = sa.select(*_KEY).where(_e.outcome == "dead", _STATE != "dead")
-        if rows := (yield from _by_ids(lambda ids: revived.where(_e.waiter.in_(ids)), waiters)):
-            yield Query(
-                sa.update(t.need).where(_SAME), [{**_key(row), "outcome": None, "reason": None} for row in rows]
-            )
-        return {row[0] for row in rows}
+def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
+    now, edges = (yield from store.now()) if any(row[-1] for row in rows) else "", []
+    for *edge, state, retry_at in rows:
+        seconds = max(seconds_between(now, retry_at), 0) if retry_at else 0
+        published = state in STATES and is_admitted(state)
+        edges.append(OpenEdge._make((*edge, state if state in _NOT_ENDED else None, seconds if published else None)))
+    return edges
 
-    def release(self, waiters: Sequence[str]) -> Steps[None]:
-        now, due = (yield from self.now()), []
-        jobs = sa.select(_j.id, _j.policy, _j.scheduled_for)
-        for job_id, text, tick in (yield from _by_ids(lambda ids: jobs.where(_j.id.in_(ids)), waiters)):
-            policy = {name: value for name, value in json.loads(text).items() if name != "needs"}
-            due.append({"its_id": job_id, "policy": t.json_text(policy or None), "next_run_at": max(tick, now)})
-        yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)
 
-    def give_up(self, reasons: Mapping[str, str]) -> Steps[None]:
-        now = yield from self.now()
-        for job_id, why in reasons.items():
-            yield from self.cancel_job(job_id, why, now)
+def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+    def jobs(some: list[str]) -> Any:
+        return sa.select(_j.id, _j.policy).where(_j.id.in_(some))
 
-    @staticmethod
-    def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
-        reason, result = (sa.case((_UNDECIDED, _of_run(_r[name])), else_=_e[name]) for name in ("reason", "result"))
-        page = sa.select(_e.place, _e.member, _SHOWN, reason, result if results else sa.null())
-        return (yield Query(page.where(_after(after)).order_by(*_KEY).limit(most)))
+    mine = dict((yield from _by_ids(lambda some: locking(jobs(some), t.job, skip_locked=True), ids)))
+    locked = dict((yield from _by_ids(jobs, set(ids) - mine.keys())))
+    return {each: is_waiting(json.loads(mine.get(each) or "{}")) for each in ids if each not in locked}
 
-    @staticmethod
-    def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
-        found = defaultdict(list)
-        for member, state in (yield Query(sa.select(_e.member, _SHOWN).where(_e.waiter == waiter).order_by(*_KEY))):
-            found[state].append(member)
-        return {state: (len(ids), ids[:named]) for state, ids in found.items()}
 
-    def unchecked(self, seconds: float, most: int) -> Steps[list[str]]:
-        old = sa.select(_e.waiter).where(_e.checked_at < shifted((yield from self.now()), -seconds))
-        return [waiter for (waiter,) in (yield Query(old.limit(most)))]
+def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
+    def ends(ids: list[str]) -> Any:
+        worker = sa.select(t.member.c.state).where(t.member.c.id == _r.owner).scalar_subquery()
+        return sa.select(_r.job_id, _r.state, _r.reason, _r.result, _r.goes_on, worker).where(_r.job_id.in_(ids))
 
-    def checked(self, waiters: Sequence[str]) -> Steps[None]:
-        first = sa.update(t.need).where(_e.waiter == sa.bindparam("its_waiter"), _e.place == 0)
-        if waiters:
-            yield Query(first.values(checked_at=(yield from self.now())), [{"its_waiter": each} for each in waiters])
+    found = {job_id: end for job_id, *end in (yield from _by_ids(ends, {edge.member for edge in edges}))}
+    notes, failures = [], []
+    for edge in sorted(edges, key=itemgetter(0, 1, 2)):
+        # A member that was dead a moment ago has no run if a redrive and a pause have made it a job again.
+        missing = ["scheduled" if edge.state else UNKNOWN, None, None, False, None]
+        outcome, reason, result, goes_on, worker = found.get(edge.member, missing)
+        if edge._replace(state=outcome if outcome in _NOT_ENDED else None).ended:
+            if (result == NO_RESULT or goes_on) and worker == "live":
+                continue
+            notes.append({**_key(edge), "outcome": outcome, "reason": reason, "result": result})
+            if outcome != "succeeded" and not edge.regardless:
+                failures.append(Failure(edge.waiter, edge.member, outcome, reason))
+    if notes:
+        yield Query(sa.update(t.need).where(_SAME, _IS_OPEN), notes)
+    return len(notes), failures
 
-    @staticmethod
-    def drop_edges(waiters: Sequence[str], most: int) -> Steps[None]:
-        for waiter in waiters:
-            last = sa.select(*_KEY).where(_e.waiter == waiter).order_by(*(each.desc() for each in _KEY))
-            beyond = yield Query(last.offset(most).limit(1))
-            yield Query(Delete(t.need).where(_after(beyond[0]) if beyond else _e.waiter == waiter))
-            if beyond:
-                return
+
+def note_first(store: Base, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
+    return (yield from store.note_ends([edge for edge in (yield from store.first_open([waiter], most)) if edge.ended]))
+
+
+def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
+    found = set()
+    for waiter in waiters:
+        found |= {each for (each,) in (yield Query(_HAS_OPEN, {"waiter": waiter}))}
+    return found
+
+
+def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
+    revived = sa.select(*_KEY).where(_e.outcome == "dead", _STATE != "dead")
+    if rows := (yield from _by_ids(lambda ids: revived.where(_e.waiter.in_(ids)), waiters)):
+        yield Query(sa.update(t.need).where(_SAME), [{**_key(row), "outcome": None, "reason": None} for row in rows])
+    return {row[0] for row in rows}
+
+
+def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
+    now, due = (yield from store.now()), []
+    jobs = sa.select(_j.id, _j.policy, _j.scheduled_for)
+    for job_id, text, tick in (yield from _by_ids(lambda ids: jobs.where(_j.id.in_(ids)), waiters)):
+        policy = {name: value for name, value in json.loads(text).items() if name != "needs"}
+        due.append({"its_id": job_id, "policy": t.json_text(policy or None), "next_run_at": max(tick, now)})
+    yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)
+
+
+def give_up(store: Base, reasons: Mapping[str, str]) -> Steps[None]:
+    now = yield from store.now()
+    for job_id, why in reasons.items():
+        yield from cancel_job(store, job_id, why, now)
+
+
+def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
+    reason, result = (sa.case((_UNDECIDED, _of_run(_r[name])), else_=_e[name]) for name in ("reason", "result"))
+    page = sa.select(_e.place, _e.member, _SHOWN, reason, result if results else sa.null())
+    return (yield Query(page.where(_after(after)).order_by(*_KEY).limit(most)))
+
+
+def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+    found = defaultdict(list)
+    for member, state in (yield Query(sa.select(_e.member, _SHOWN).where(_e.waiter == waiter).order_by(*_KEY))):
+        found[state].append(member)
+    return {state: (len(ids), ids[:named]) for state, ids in found.items()}
+
+
+def unchecked(store: Base, seconds: float, most: int) -> Steps[list[str]]:
+    old = sa.select(_e.waiter).where(_e.checked_at < shifted((yield from store.now()), -seconds))
+    return [waiter for (waiter,) in (yield Query(old.limit(most)))]
+
+
+def checked(store: Base, waiters: Sequence[str]) -> Steps[None]:
+    first = sa.update(t.need).where(_e.waiter == sa.bindparam("its_waiter"), _e.place == 0)
+    if waiters:
+        yield Query(first.values(checked_at=(yield from store.now())), [{"its_waiter": each} for each in waiters])
+
+
+def drop_edges(waiters: Sequence[str], most: int) -> Steps[None]:
+    for waiter in waiters:
+        last = sa.select(*_KEY).where(_e.waiter == waiter).order_by(*(each.desc() for each in _KEY))
+        beyond = yield Query(last.offset(most).limit(1))
+        yield Query(Delete(t.need).where(_after(beyond[0]) if beyond else _e.waiter == waiter))
+        if beyond:
+            return

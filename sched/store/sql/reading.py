@@ -22,16 +22,18 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.dead import passes
+from rota.sched.store.sql.handlers import current_clashes
 from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.overdue import EXPECTING
+from rota.sched.store.sql.redrive import chosen, passes
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+
+    from rota.sched.store.sql.base import Base
 
 PAGE = 500
 """The number of runs in one page of a day's history."""
@@ -50,238 +52,232 @@ _PAGED = {
 """The order of pages. These columns identify a row, never change, and have an index."""
 
 
-class Reading(Base):
-    """Lists and summaries for people. Nothing here writes, except the repair of the numbers."""
+@transaction(reads=True)
+def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+    """Lists rows of one kind. Raises NotFound for an unknown job or day."""
+    if kind == "day":
+        return Page((yield from _days(store)))
+    if which.job is not None:
+        which = replace(which, job=(yield from find_job(store, which.job)))
+    if kind == "cause":
+        dead = yield from store.rows("dead", replace(which, recent=True, limit=RECENT))
+        names = ("queue", "handler", "reason", "died_at")
+        return Page(causes(map(itemgetter(*names), dead), exact=True)[: which.limit])
+    if which.day is not None:
+        return (yield from _page(store, which.day, which.after or ""))
+    if which.page is not None:
+        return (yield from _listed(kind, which))
+    if which.jobs is None:
+        older = []
+        if which.recent and which.job is None and kind == "history":
+            ends = _latest(kind, which).with_only_columns(t.run.c.ended_at)
+            older = yield Query(ends.offset(RECENT).limit(1))
+        return Page((yield from store.rows(kind, which)), since=older[0][0] if older else None)
+    rows = []
+    for job in which.jobs:
+        rows += yield from store.rows(kind, replace(which, job=job))
+    return Page(rows)
 
-    masked_url: str
 
-    @transaction(reads=True)
-    def find(self, kind: RowKind, which: Filter) -> Steps[Page]:
-        """Lists rows of one kind. Raises NotFound for an unknown job or day."""
-        if kind == "day":
-            return Page((yield from self._days()))
-        if which.job is not None:
-            which = replace(which, job=(yield from find_job(self, which.job)))
-        if kind == "cause":
-            dead = yield from self.rows("dead", replace(which, recent=True, limit=RECENT))
-            names = ("queue", "handler", "reason", "died_at")
-            return Page(causes(map(itemgetter(*names), dead), exact=True)[: which.limit])
-        if which.day is not None:
-            return (yield from self._page(which.day, which.after or ""))
-        if which.page is not None:
-            return (yield from self._listed(kind, which))
-        if which.jobs is None:
-            older = []
-            if which.recent and which.job is None and kind == "history":
-                ends = self._latest(kind, which).with_only_columns(t.run.c.ended_at)
-                older = yield Query(ends.offset(RECENT).limit(1))
-            return Page((yield from self.rows(kind, which)), since=older[0][0] if older else None)
-        rows = []
-        for job in which.jobs:
-            rows += yield from self.rows(kind, replace(which, job=job))
-        return Page(rows)
+@transaction(reads=True)
+def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
+    column = (t.job if kind in {"job", "schedule"} else t.run).c.tenant
+    tenant = _latest(kind, Filter()).with_only_columns(column).limit(RECENT).subquery().c.tenant
+    rows = yield Query(sa.select(tenant).distinct().where(tenant.is_not(None)).order_by(tenant).limit(most))
+    return [each for (each,) in rows]
 
-    @transaction(reads=True)
-    def tenants(self, kind: RowKind, most: int) -> Steps[list[str]]:
-        """Up to `most` tenants that have one of the latest rows of a kind."""
-        column = (t.job if kind in {"job", "schedule"} else t.run).c.tenant
-        tenant = self._latest(kind, Filter()).with_only_columns(column).limit(RECENT).subquery().c.tenant
-        rows = yield Query(sa.select(tenant).distinct().where(tenant.is_not(None)).order_by(tenant).limit(most))
-        return [each for (each,) in rows]
 
-    def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]:
-        return (yield from self._listed(kind, which)).rows
+def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
+    return (yield from _listed(kind, which)).rows
 
-    def _listed(self, kind: RowKind, which: Filter) -> Steps[Page]:
-        jobs = kind in {"job", "schedule"}
-        table: Any = t.job if jobs else t.run
-        if which.recent and which.job is None:
-            table = self._latest(kind, which).limit(RECENT).subquery()
-        c = table.c
-        paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
-        at = c.created_at if jobs else c.claimed_at if kind == "run" else c.ended_at
-        where = yield from self.chosen(c, at, which)
-        where += [] if which.tick is None else [c.scheduled_for == which.tick]
-        if kind == "schedule":
-            where.append(c.recurring)
-        if not jobs:
-            where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
-        if which.state is not None:
-            held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
-            where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
-        order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
-        exact = which.error is None
-        if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
-            text = sa.func.lower(
-                sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.backfill, "") + sa.func.coalesce(c.errors, "")
-            )
-            spellings = dict.fromkeys((which.error, escaped(which.error)))
-            where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
-            exact = True
-        limit = which.limit if exact and which.args is None and which.cause is None else None
-        keys = [c[name] for name in _PAGED[kind]]
-        if which.page is not None:
-            order, limit = [key.desc() for key in keys], which.page
-            if marks := (which.after or "").split():
-                where += [keys[0] <= marks[0], sa.tuple_(*keys) < tuple(marks)]
-        more = [_late_result(c)] if kind == "history" else []
-        rows: list[Any] = yield Query(sa.select(table, *more).where(*where).order_by(*order).limit(limit))
-        after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
-        rows = [row for row in rows if passes(row, which)][: which.limit]
-        late = {row.id: each._asdict() for row, each in (yield from self._overdue())} if jobs else {}
-        return Page([_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
 
-    @staticmethod
-    def _overdue() -> Steps[list[tuple[Any, Expected]]]:
-        """The overdue schedules, with their rows. The one that has been overdue for longest comes first."""
-        e, j = t.expected.c, t.job.c
-        found = sa.select(j.id, j.name, j.queue, j.paused, e.expect, e.since, e.overdue_at).join(
-            t.job, j.id == e.job_id
+def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
+    jobs = kind in {"job", "schedule"}
+    table: Any = t.job if jobs else t.run
+    if which.recent and which.job is None:
+        table = _latest(kind, which).limit(RECENT).subquery()
+    c = table.c
+    paused = {name for (name,) in (yield Query(sa.select(t.queue.c.name).where(t.queue.c.paused)))}
+    at = c.created_at if jobs else c.claimed_at if kind == "run" else c.ended_at
+    where = yield from chosen(c, at, which)
+    where += [] if which.tick is None else [c.scheduled_for == which.tick]
+    if kind == "schedule":
+        where.append(c.recurring)
+    if not jobs:
+        where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
+    if which.state is not None:
+        held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
+        where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
+    order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
+    exact = which.error is None
+    if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
+        text = sa.func.lower(
+            sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.backfill, "") + sa.func.coalesce(c.errors, "")
         )
-        late = found.where(e.overdue_at.is_not(None), j.id.in_(EXPECTING)).order_by(e.overdue_at, j.id)
-        return [(row, Expected(*row[4:])) for row in (yield Query(late))]
+        spellings = dict.fromkeys((which.error, escaped(which.error)))
+        where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
+        exact = True
+    limit = which.limit if exact and which.args is None and which.cause is None else None
+    keys = [c[name] for name in _PAGED[kind]]
+    if which.page is not None:
+        order, limit = [key.desc() for key in keys], which.page
+        if marks := (which.after or "").split():
+            where += [keys[0] <= marks[0], sa.tuple_(*keys) < tuple(marks)]
+    more = [_late_result(c)] if kind == "history" else []
+    rows: list[Any] = yield Query(sa.select(table, *more).where(*where).order_by(*order).limit(limit))
+    after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
+    rows = [row for row in rows if passes(row, which)][: which.limit]
+    late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
+    return Page([_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
 
-    @staticmethod
-    def _latest(kind: RowKind, which: Filter) -> Any:
-        """All rows of a kind, the latest first. With `until`, only those before it."""
-        if kind in {"job", "schedule"}:
-            return sa.select(t.job).where(*[t.job.c.recurring] * (kind == "schedule")).order_by(t.job.c.id.desc())
-        at = t.run.c.claimed_at if kind == "run" else t.run.c.ended_at
-        until = [] if which.until is None else [at <= rfc3339(which.until)]
-        return sa.select(t.run).where(t.run.c.state.in_(_STATES[kind]), *until).order_by(at.desc())
 
-    def _days(self) -> Steps[list[Row]]:
-        """The days of history up to today. The size of a day is that of its arguments, errors and results."""
-        ((keep,),), now, r = (yield Query(sa.select(t.store.c.keep_s))), (yield from self.now()), t.run.c
-        day, texts = sa.func.substr(r.ended_at, 1, 10), (r.args, r.errors, r.result)
-        size = sum((sa.func.coalesce(sa.func.length(text), 0) for text in texts), sa.literal(200))
-        found = sa.select(day, sa.func.count(), sa.func.sum(size)).where(r.state.in_(_PAST)).group_by(day)
-        days = {each: (count, int(total)) for each, count, total in (yield Query(found))}
-        rows = []
-        for each in sorted({*days, now[:10]}):
-            goes_at = None if keep is None else shifted(f"{each}T00:00:00Z", 86_400 + keep)
-            count, total = days.get(each, (0, 0))
-            late = goes_at is not None and shifted(goes_at, 86_400) < now
-            row = {"day": each, "rows": count, "bytes": total, "open": each == now[:10]}
-            rows.append({**row, "goes_at": goes_at, "late": late, "why": None})
-        return rows
+def _overdue() -> Steps[list[tuple[Any, Expected]]]:
+    """The overdue schedules, with their rows. The one that has been overdue for longest comes first."""
+    e, j = t.expected.c, t.job.c
+    found = sa.select(j.id, j.name, j.queue, j.paused, e.expect, e.since, e.overdue_at).join(t.job, j.id == e.job_id)
+    late = found.where(e.overdue_at.is_not(None), j.id.in_(EXPECTING)).order_by(e.overdue_at, j.id)
+    return [(row, Expected(*row[4:])) for row in (yield Query(late))]
 
-    def _page(self, day: str, after: str) -> Steps[Page]:
-        """A page of a day's history, in the order in which runs ended. `after` names the last run of the previous page."""
-        order = (t.run.c.ended_at, t.run.c.job_id, t.run.c.scheduled_for)
-        if not after and day not in {row["day"] for row in (yield from self._days())}:
-            raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
-        first = after.split(maxsplit=1)[0] if after else day
-        where = [_ended(t.run.c), t.run.c.ended_at >= first, t.run.c.ended_at < shifted(f"{day}T00:00:00Z", 86_400)]
-        if after:
-            where.append(sa.tuple_(*order) > tuple(after.split()))
-        rows: list[Any] = yield Query(
-            sa.select(t.run, _late_result(t.run.c)).where(*where).order_by(*order).limit(PAGE)
-        )
-        last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
-        return Page([_shown("history", row) for row in rows], last)
 
-    @transaction(reads=True)
-    def trends(self, part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
-        """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
-        now, m = (yield from self.now()), t.member.c
-        lived = sa.or_(m.state == "live", m.ended_at >= shifted(now, -seconds))
-        rows = yield Query(sa.select(m.trends).where(m.kind == "worker", lived))
-        return now, [found for (text,) in rows if part in (found := json.loads(text or "{}"))]
+def _latest(kind: RowKind, which: Filter) -> Any:
+    """All rows of a kind, the latest first. With `until`, only those before it."""
+    if kind in {"job", "schedule"}:
+        return sa.select(t.job).where(*[t.job.c.recurring] * (kind == "schedule")).order_by(t.job.c.id.desc())
+    at = t.run.c.claimed_at if kind == "run" else t.run.c.ended_at
+    until = [] if which.until is None else [at <= rfc3339(which.until)]
+    return sa.select(t.run).where(t.run.c.state.in_(_STATES[kind]), *until).order_by(at.desc())
 
-    @transaction(reads=True)
-    def status(self) -> Steps[StatusView]:
-        """The status summary. Ended runs, lags and the broker's queues come from the figures that members report."""
-        now, m, j, r = (yield from self.now()), t.member.c, t.job.c, t.run.c
-        members = []
-        rows: list[Any] = yield Query(
-            sa.select(t.member)
-            .where(sa.or_(m.state == "live", m.ended_at >= min(now[:10], shifted(now, -3600))))
-            .order_by(m.id)
-        )
-        for row in rows:
-            beat_s = round(seconds_between(row.beat_at, now), 3)
-            names = ("id", "kind", "host", "pid", "version", "lease_s", "started_at")
-            each = {**{name: getattr(row, name) for name in names}, "beat_s": beat_s, "stats": json.loads(row.stats)}
-            each["state"] = member_state(row.state, beat_s, row.lease_s)
-            members.append(each)
-        schedulers = [each for each in members if each["kind"] == "scheduler" and each["state"] == "live"]
-        for each in members:  # every scheduler claims jobs of all partitions
-            each["partitions"] = PARTITIONS if each in schedulers else 0
-        states = (
-            sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
-        )
-        runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
-        due = sa.case((sa.and_(~j.paused, j.next_run_at <= now), 1), else_=0)
-        counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
-        jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
-        oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
-        due_s = {
-            queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))
-        }
-        buried = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
-        dead = {queue: (count, latest) for queue, count, latest in (yield Query(buried))}
-        rows = yield Query(sa.select(t.queue).order_by(t.queue.c.name))
-        queues = [{**_mapping(row), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
-        last = (yield from self.rows("dead", Filter(limit=1))) if dead else []
-        days = yield from self._days()
-        ((keep,),) = yield Query(sa.select(t.store.c.keep_s))
-        totals = [sum(column) for column in zip(*jobs.values(), strict=True)] or [0, 0, 0]
-        begun = runs.get("running", (0, None))[1]
-        going = {queue["name"] for queue in queues if not queue["paused"]}
-        return summary(
-            now=now,
-            members=members,
-            partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
-            jobs={"scheduled": totals[0], "paused": totals[1], "due": totals[2], "estimated": False},
-            runs={state: runs.get(state, (0, None))[0] for state in STATES},
-            dead=sum(count for count, _ in dead.values()),
-            queues=queues,
-            due_s={queue: seconds for queue, seconds in due_s.items() if queue in going},
-            overdue=[
-                {"job_id": row.id, "name": row.name, **each._asdict(), "paused": row.paused or row.queue not in going}
-                for row, each in (yield from self._overdue())[:LISTED]
-            ],
-            oldest_running=seconds_between(begun, now) if begun else None,
-            deaths=last,
-            days=days,
-            keep=keep,
-            clashes=(yield from self.clashes()),
-            limits=(yield from limits_in_use(self)),
-        )
 
-    @transaction()
-    def checkup(self, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
-        """Checks schema, history, handler names and numbers."""
-        ((version,),) = yield Query(sa.select(t.store.c.version))
-        text = f"{self.masked_url}, {self.dialect}, schema {version}"
-        if remedy := t.remedy_for(version):
-            return [Check("store", "failed", f"{text}, which does not fit version {__version__}", remedy)]
-        days = yield from self._days()
-        late = [day["day"] for day in days if day["late"]]
-        text_ = f"{sum(day['rows'] for day in days)} ended runs of {len(days)} days are kept"
-        store = Check("store", "ok", text)
-        if missing := (yield from missing_migrations(self.dialect)):
-            text += f", without the migrations of version {__version__}: {', '.join(missing)}"
-            store = Check("store", "warning", text, "run `rota migrate`")
-        checks = [store, Check("history", "warning" if late else "ok", text_, "run a scheduler")]
-        checks += [event_check((yield from self.events().steps())), *clash_checks((yield from self.clashes()))]
-        return [*checks, (yield from self._check_numbers(seen, renumber=renumber))]
+def _days(store: Base) -> Steps[list[Row]]:
+    """The days of history up to today. The size of a day is that of its arguments, errors and results."""
+    ((keep,),), now, r = (yield Query(sa.select(t.store.c.keep_s))), (yield from store.now()), t.run.c
+    day, texts = sa.func.substr(r.ended_at, 1, 10), (r.args, r.errors, r.result)
+    size = sum((sa.func.coalesce(sa.func.length(text), 0) for text in texts), sa.literal(200))
+    found = sa.select(day, sa.func.count(), sa.func.sum(size)).where(r.state.in_(_PAST)).group_by(day)
+    days = {each: (count, int(total)) for each, count, total in (yield Query(found))}
+    rows = []
+    for each in sorted({*days, now[:10]}):
+        goes_at = None if keep is None else shifted(f"{each}T00:00:00Z", 86_400 + keep)
+        count, total = days.get(each, (0, 0))
+        late = goes_at is not None and shifted(goes_at, 86_400) < now
+        row = {"day": each, "rows": count, "bytes": total, "open": each == now[:10]}
+        rows.append({**row, "goes_at": goes_at, "late": late, "why": None})
+    return rows
 
-    def _check_numbers(self, seen: int, *, renumber: bool) -> Steps[Check]:
-        """Whether the store repeats numbers, as after a restore from a backup. `renumber` repairs that."""
-        r, m = t.run.c, t.member.c
-        ((last,),) = yield Query(sa.select(t.number.c.last))
-        ((dispatch, fence),) = yield Query(sa.select(sa.func.max(r.dispatch), sa.func.max(r.fence)))
-        figures = [
-            (mark, json.loads(stats).get("highest", 0))
-            for mark, stats in (yield Query(sa.select(m.watermark, m.stats)))
-        ]
-        highest = max([seen, dispatch or 0, fence or 0, *(number for pair in figures for number in pair)])
-        if renumber:
-            last = max(last, highest) + NUMBER_MARGIN
-            yield Query(sa.update(t.number).values(last=last))
-        return number_check(last, highest, repaired=renumber)
+
+def _page(store: Base, day: str, after: str) -> Steps[Page]:
+    """A page of a day's history, in the order in which runs ended. `after` names the last run of the previous page."""
+    order = (t.run.c.ended_at, t.run.c.job_id, t.run.c.scheduled_for)
+    if not after and day not in {row["day"] for row in (yield from _days(store))}:
+        raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
+    first = after.split(maxsplit=1)[0] if after else day
+    where = [_ended(t.run.c), t.run.c.ended_at >= first, t.run.c.ended_at < shifted(f"{day}T00:00:00Z", 86_400)]
+    if after:
+        where.append(sa.tuple_(*order) > tuple(after.split()))
+    rows: list[Any] = yield Query(sa.select(t.run, _late_result(t.run.c)).where(*where).order_by(*order).limit(PAGE))
+    last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
+    return Page([_shown("history", row) for row in rows], last)
+
+
+@transaction(reads=True)
+def trends(store: Base, part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
+    """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
+    now, m = (yield from store.now()), t.member.c
+    lived = sa.or_(m.state == "live", m.ended_at >= shifted(now, -seconds))
+    rows = yield Query(sa.select(m.trends).where(m.kind == "worker", lived))
+    return now, [found for (text,) in rows if part in (found := json.loads(text or "{}"))]
+
+
+@transaction(reads=True)
+def status(store: Base) -> Steps[StatusView]:
+    """The status summary. Ended runs, lags and the broker's queues come from the figures that members report."""
+    now, m, j, r = (yield from store.now()), t.member.c, t.job.c, t.run.c
+    members = []
+    rows: list[Any] = yield Query(
+        sa.select(t.member)
+        .where(sa.or_(m.state == "live", m.ended_at >= min(now[:10], shifted(now, -3600))))
+        .order_by(m.id)
+    )
+    for row in rows:
+        beat_s = round(seconds_between(row.beat_at, now), 3)
+        names = ("id", "kind", "host", "pid", "version", "lease_s", "started_at")
+        each = {**{name: getattr(row, name) for name in names}, "beat_s": beat_s, "stats": json.loads(row.stats)}
+        each["state"] = member_state(row.state, beat_s, row.lease_s)
+        members.append(each)
+    schedulers = [each for each in members if each["kind"] == "scheduler" and each["state"] == "live"]
+    for each in members:  # every scheduler claims jobs of all partitions
+        each["partitions"] = PARTITIONS if each in schedulers else 0
+    states = sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
+    runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
+    due = sa.case((sa.and_(~j.paused, j.next_run_at <= now), 1), else_=0)
+    counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
+    jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
+    oldest = sa.select(j.queue, sa.func.min(j.next_run_at)).where(~j.paused, j.next_run_at <= now)
+    due_s = {queue: seconds_between(at, now) for queue, at in (yield Query(oldest.where(~j.held).group_by(j.queue)))}
+    buried = sa.select(r.queue, sa.func.count(), sa.func.max(r.ended_at)).where(r.state == "dead").group_by(r.queue)
+    dead = {queue: (count, latest) for queue, count, latest in (yield Query(buried))}
+    rows = yield Query(sa.select(t.queue).order_by(t.queue.c.name))
+    queues = [{**_mapping(row), "dead": dead.get(row.name, (0, None))[0]} for row in rows]
+    last = (yield from store.rows("dead", Filter(limit=1))) if dead else []
+    days = yield from _days(store)
+    ((keep,),) = yield Query(sa.select(t.store.c.keep_s))
+    totals = [sum(column) for column in zip(*jobs.values(), strict=True)] or [0, 0, 0]
+    begun = runs.get("running", (0, None))[1]
+    going = {queue["name"] for queue in queues if not queue["paused"]}
+    return summary(
+        now=now,
+        members=members,
+        partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
+        jobs={"scheduled": totals[0], "paused": totals[1], "due": totals[2], "estimated": False},
+        runs={state: runs.get(state, (0, None))[0] for state in STATES},
+        dead=sum(count for count, _ in dead.values()),
+        queues=queues,
+        due_s={queue: seconds for queue, seconds in due_s.items() if queue in going},
+        overdue=[
+            {"job_id": row.id, "name": row.name, **each._asdict(), "paused": row.paused or row.queue not in going}
+            for row, each in (yield from _overdue())[:LISTED]
+        ],
+        oldest_running=seconds_between(begun, now) if begun else None,
+        deaths=last,
+        days=days,
+        keep=keep,
+        clashes=(yield from current_clashes(store)),
+        limits=(yield from limits_in_use(store)),
+    )
+
+
+@transaction()
+def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
+    """Checks schema, history, handler names and numbers."""
+    ((version,),) = yield Query(sa.select(t.store.c.version))
+    text = f"{store.masked_url}, {store.dialect}, schema {version}"
+    if remedy := t.remedy_for(version):
+        return [Check("store", "failed", f"{text}, which does not fit version {__version__}", remedy)]
+    days = yield from _days(store)
+    late = [day["day"] for day in days if day["late"]]
+    text_ = f"{sum(day['rows'] for day in days)} ended runs of {len(days)} days are kept"
+    schema = Check("store", "ok", text)
+    if missing := (yield from missing_migrations(store.dialect)):
+        text += f", without the migrations of version {__version__}: {', '.join(missing)}"
+        schema = Check("store", "warning", text, "run `rota migrate`")
+    checks = [schema, Check("history", "warning" if late else "ok", text_, "run a scheduler")]
+    checks += [event_check((yield from store.events().steps())), *clash_checks((yield from current_clashes(store)))]
+    return [*checks, (yield from _check_numbers(seen, renumber=renumber))]
+
+
+def _check_numbers(seen: int, *, renumber: bool) -> Steps[Check]:
+    """Whether the store repeats numbers, as after a restore from a backup. `renumber` repairs that."""
+    r, m = t.run.c, t.member.c
+    ((last,),) = yield Query(sa.select(t.number.c.last))
+    ((dispatch, fence),) = yield Query(sa.select(sa.func.max(r.dispatch), sa.func.max(r.fence)))
+    figures = [
+        (mark, json.loads(stats).get("highest", 0)) for mark, stats in (yield Query(sa.select(m.watermark, m.stats)))
+    ]
+    highest = max([seen, dispatch or 0, fence or 0, *(number for pair in figures for number in pair)])
+    if renumber:
+        last = max(last, highest) + NUMBER_MARGIN
+        yield Query(sa.update(t.number).values(last=last))
+    return number_check(last, highest, repaired=renumber)
 
 
 def _ended(c: Any) -> sa.ColumnElement[bool]:

@@ -15,27 +15,36 @@ from rota.sched.base.masks import mask
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store.common.changes import carry_out
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.sql import gap_locks
+from rota.sched.store.sql import (
+    access,
+    admission,
+    apply,
+    backfill,
+    begin_and_end,
+    changes,
+    claim,
+    events,
+    find_job,
+    fire_schedules,
+    gap_locks,
+    handlers,
+    held,
+    housekeeping,
+    limits,
+    members,
+    needs,
+    on_conflict,
+    overdue,
+    reading,
+    redrive,
+    submit,
+    sweep,
+)
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.access import Access
-from rota.sched.store.sql.admission import Admission
-from rota.sched.store.sql.backfill import Backfills
-from rota.sched.store.sql.begin_and_end import BeginAndEnd
+from rota.sched.store.sql.base import Base
 from rota.sched.store.sql.borrowed import run_on, run_on_async
-from rota.sched.store.sql.changes import Changes
-from rota.sched.store.sql.claim import Claims
-from rota.sched.store.sql.clock_changes import ClockChanges
-from rota.sched.store.sql.dead import DeadRuns
-from rota.sched.store.sql.declarations import DeclaredSchedules
 from rota.sched.store.sql.drivers import MYSQL, Address
-from rota.sched.store.sql.events import EventOutbox
-from rota.sched.store.sql.find_job import FindJob
-from rota.sched.store.sql.fire_schedules import FireSchedules
 from rota.sched.store.sql.forbid_commit import seal
-from rota.sched.store.sql.handlers import Handlers
-from rota.sched.store.sql.held import HeldRuns
-from rota.sched.store.sql.housekeeping import Housekeeping
-from rota.sched.store.sql.limits import Limits
 from rota.sched.store.sql.link import (
     READS,
     AsyncLink,
@@ -49,13 +58,7 @@ from rota.sched.store.sql.link import (
     translate,
     translated,
 )
-from rota.sched.store.sql.members import Members
 from rota.sched.store.sql.migrate import creation_sql, upgrade
-from rota.sched.store.sql.needs import Edges
-from rota.sched.store.sql.overdue import Overdue
-from rota.sched.store.sql.reading import Reading
-from rota.sched.store.sql.submit import Submits
-from rota.sched.store.sql.sweep import Sweep
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.user_writes import Write
 from sqlalchemy import exc
@@ -63,13 +66,11 @@ from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
-    from contextlib import AbstractContextManager
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.edits import Change
-    from rota.sched.store.base import Statements
-    from rota.sched.store.common.waiters import Waiting
+    from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
     from rota.sched.store.user_writes import Patience
     from sqlalchemy.ext.asyncio import AsyncEngine
@@ -100,37 +101,153 @@ def _asked() -> Steps[set[str]]:
     return {job_id for (job_id,) in (yield Query(_ASKED))}
 
 
-class SqlStore(
-    Submits,
-    Edges,
-    Changes,
-    HeldRuns,
-    DeclaredSchedules,
-    FindJob,
-    Claims,
-    FireSchedules,
-    Admission,
-    Limits,
-    BeginAndEnd,
-    DeadRuns,
-    Backfills,
-    Handlers,
-    Access,
-    Members,
-    Sweep,
-    EventOutbox,
-    Housekeeping,
-    Overdue,
-    ClockChanges,
-    Reading,
-):
+class SqlStore(Base):
     """A store in SQLite, MariaDB or MySQL. Its tables begin with `rota_`.
 
-    Each base class is one part, in a file of its own. No part inherits from another: `shared.py` lists the calls between them.
+    Each part is a module of functions. The class lists those that are calls or statements of a store (docs/decisions/0032).
     """
 
     durable = True
     """Whether a commit in SQLite survives a power failure. Only tests turn this off."""
+
+    submit = submit.submit
+
+    with_edges = staticmethod(needs.with_edges)
+    unfit = staticmethod(needs.unfit)
+    edges_to = staticmethod(needs.edges_to)
+    cancelled_among = staticmethod(needs.cancelled_among)
+    lock_edges = needs.lock_edges
+    add_edges = needs.add_edges
+    waiting_for = staticmethod(needs.waiting_for)
+    first_open = needs.first_open
+    open_after = needs.open_after
+    lock_waiters = staticmethod(needs.lock_waiters)
+    note_ends = staticmethod(needs.note_ends)
+    note_first = needs.note_first
+    still_open = staticmethod(needs.still_open)
+    reopen = staticmethod(needs.reopen)
+    release = needs.release
+    give_up = needs.give_up
+    member_rows = staticmethod(needs.member_rows)
+    member_states = staticmethod(needs.member_states)
+    unchecked = needs.unchecked
+    checked = needs.checked
+    drop_edges = staticmethod(needs.drop_edges)
+
+    cancel = changes.cancel
+    hasten = changes.hasten
+    lock_job = changes.lock_job
+    redefine = changes.redefine
+    add_run = changes.add_run
+    note = staticmethod(changes.note)
+    wake = staticmethod(changes.wake)
+    lock_pause = changes.lock_pause
+    write_pause = changes.write_pause
+
+    lock_unpublished = held.lock_unpublished
+    unclaim = held.unclaim
+    write_held = held.write_held
+    inherit = held.inherit
+
+    lock_declarations = apply.lock_declarations
+    write_declarations = staticmethod(apply.write_declarations)
+    former_jobs = staticmethod(apply.former_jobs)
+    end_schedule = apply.end_schedule
+    declarations = staticmethod(apply.declarations)
+
+    jobs_named = staticmethod(find_job.jobs_named)
+    jobs_with_key = find_job.jobs_with_key
+    jobs_between = staticmethod(find_job.jobs_between)
+
+    next_due = staticmethod(claim.next_due)
+    lock_key = staticmethod(on_conflict.lock_key)
+    free_key = staticmethod(on_conflict.free_key)
+    has_future = staticmethod(on_conflict.has_future)
+    is_there = staticmethod(on_conflict.is_there)
+    note_replaced = staticmethod(on_conflict.note_replaced)
+    note_runner = staticmethod(on_conflict.note_runner)
+    runner = staticmethod(on_conflict.runner)
+
+    claim = claim.claim
+
+    fire = fire_schedules.fire
+    settle_ticks = fire_schedules.settle_ticks
+
+    occupied = staticmethod(admission.occupied)
+    free_jobs = admission.free_jobs
+    ahead = staticmethod(admission.ahead)
+    lanes = staticmethod(admission.lanes)
+    held_between = staticmethod(admission.held_between)
+    held_in = staticmethod(admission.held_in)
+    withdraw_groups = admission.withdraw_groups
+    turns = admission.next_starts
+
+    clock = limits.clock
+    lock_turns = limits.lock_turns
+    known_limits = staticmethod(limits.known_limits)
+    named_limits = staticmethod(limits.named_limits)
+    write_limits = staticmethod(limits.write_limits)
+    withdraw = limits.withdraw
+    regating = staticmethod(limits.regating)
+    note_regating = staticmethod(limits.note_regating)
+    regate = limits.regate
+    outdated = limits.outdated
+
+    begin = begin_and_end.begin
+    settle = begin_and_end.settle
+    commit_checkpoint = begin_and_end.commit_checkpoint
+    compare = begin_and_end.compare
+
+    react = redrive.react
+    discard = redrive.discard
+    count_dead = redrive.count_dead
+    next_dead = staticmethod(redrive.next_dead)
+    named_dead = redrive.named_dead
+    place_of = redrive.place_of
+    redrive = redrive.redrive
+
+    recorded = staticmethod(backfill.recorded)
+    kept_seconds = staticmethod(backfill.kept_seconds)
+    add_fills = backfill.add_fills
+
+    announce = handlers.announce
+    declare = handlers.declare
+    announced = staticmethod(handlers.announced)
+    write_declarations_of = staticmethod(handlers.write_declarations_of)
+    live_workers = staticmethod(handlers.live_workers)
+    known_handlers = staticmethod(handlers.known_handlers)
+    no_such_queue = staticmethod(handlers.no_such_queue)
+    has_queue = staticmethod(handlers.has_queue)
+
+    unsubmittable = access.unsubmittable
+    permitted = staticmethod(access.permitted)
+    access = staticmethod(access.access)
+
+    join = members.join
+    figures = staticmethod(members.figures)
+    beat = members.beat
+    leave = members.leave
+    identity = staticmethod(members.identity)
+
+    redispatch = sweep.redispatch
+    sweep = sweep.sweep
+
+    next_events = staticmethod(events.next_events)
+    events = events.events
+
+    keep_house = housekeeping.keep_house
+
+    lock_expected = overdue.lock_expected
+    expecting = staticmethod(overdue.expecting)
+    write_expected = staticmethod(overdue.write_expected)
+    add_overdue_events = overdue.add_overdue_events
+
+    find = reading.find
+    tenants = staticmethod(reading.tenants)
+    rows = staticmethod(reading.rows)
+    trends = reading.trends
+    status = reading.status
+    checkup = reading.checkup
 
     def __init__(self, url: str) -> None:
         self._address = Address(url)
@@ -262,6 +379,9 @@ class SqlStore(
 
     # Transactions of handlers and callers.
 
+    seal = staticmethod(seal)
+    is_contention = staticmethod(is_contention)
+
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
         """Runs a transaction inside the caller's open transaction, and commits nothing."""
         return run_on(connection, txn, self.masked_url)
@@ -273,20 +393,14 @@ class SqlStore(
     def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
         """In MariaDB and MySQL, the change sees the latest state of its job, and locks no gap (see `gap_locks.py`)."""
         txn = self.change(target, change)
-        if self.dialect not in gap_locks.DIALECTS:
+        if self.dialect not in MYSQL:
             return txn
-        latest: Any = gap_locks.LatestChanges(self)
-        return txn.with_steps(lambda: carry_out(latest, target, change))
+        return txn.with_steps(lambda: carry_out(gap_locks.latest(self), target, change))
 
     @staticmethod
     def between_runs(connection: sa.Connection) -> list[Write]:
         """MariaDB cannot reset a session inside a transaction. So a run that sets a variable fails its group, and then commits alone."""
         return [Write(_NO_VARIABLES, ())] if getattr(connection.dialect, "is_mariadb", False) else []
-
-    @staticmethod
-    def seal(connection: sa.Connection) -> AbstractContextManager[None]:
-        """Keeps a handler from ending the transaction on `connection` (see `forbid_commit.py`)."""
-        return seal(connection)
 
     @staticmethod
     def drive(connection: sa.Connection, txn: Transaction[T]) -> T:
@@ -303,11 +417,6 @@ class SqlStore(
             limits = "set innodb_lock_wait_timeout = %s, lock_wait_timeout = %s"
             connection.exec_driver_sql(limits, (math.ceil(patience.lock),) * 2)
         return self.drive(connection, self.settle(ends))
-
-    @staticmethod
-    def is_contention(error: BaseException) -> bool:
-        """Whether another transaction was in the way."""
-        return is_contention(error)
 
     @staticmethod
     @contextmanager
@@ -344,5 +453,4 @@ def _begin(connection: sa.Connection) -> None:
 
 
 if TYPE_CHECKING:
-    _: type[Statements] = SqlStore  # mypy checks that no statement is missing
-    _waiting: type[Waiting] = SqlStore
+    _: Store = SqlStore("")  # mypy checks that no call or statement is missing

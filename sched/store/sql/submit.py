@@ -14,9 +14,11 @@ from rota.sched.model.planning import first_due
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
+from rota.sched.store.sql.access import allowed
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
-from rota.sched.store.sql.replaced import LIVE_OR_DEAD
+from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.sql.handlers import add_queues, add_queues_apart
+from rota.sched.store.sql.on_conflict import key_of
 from rota.sched.store.transaction import Query, Steps, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -25,170 +27,122 @@ if TYPE_CHECKING:
 
     from rota.sched.base.errors import Refused
     from rota.sched.model.job import NewJob
+    from rota.sched.store.sql.base import Base
 
 
-class Submits(Base):
-    """Decides whether a job is new, a duplicate or refused, and stores it."""
-
-    @transaction()
-    def submit(
-        self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
-    ) -> Steps[list[JobRef | Refused]]:
-        """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored."""
-        borrowed = not own_transaction and self.dialect in gap_locks.DIALECTS
-        if borrowed:
-            yield from gap_locks.reserve_keys({key for job in jobs if (key := _key(job))})
-        if all(job.on_conflict == "refuse" for job in jobs):
-            return (yield from self._submit(jobs, repeated=repeated, borrowed=borrowed))
-        answers: list[JobRef | Refused] = []
-        for job in jobs:  # one by one, because a job can replace an earlier one of the batch
-            answers += [(yield from self._take_key(job, repeated=repeated, borrowed=borrowed))]
-        return answers
-
-    def _take_key(self, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
-        """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
-        sent = [] if job.submitter is None else [(job.submitter, job.handler, job.queue, job.tenant)]
-        if sent and (refused := (yield from self.unsubmittable(sent))):  # before it replaces anything
-            return refused[0]
-        while True:
-            taken = yield from take_over(gap_locks.LatestKeys(self) if borrowed else self, job, repeated=repeated)
-            if isinstance(taken, JobRef):
-                return taken
-            (answer,) = yield from self._submit([taken], repeated=repeated, borrowed=borrowed)
-            if job.on_conflict == "refuse" or (isinstance(answer, JobRef) and answer.id == job.id):
-                return answer
-
-    def _submit(self, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
-        """`borrowed`: the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
-        now = yield from self.now()
-        described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
-        sent = [n for n, job in enumerate(jobs) if job.submitter is not None]
-        refused = yield from self.unsubmittable([described[n] for n in sent])
-        answers: dict[int, JobRef | Refused] = {sent[n]: why for n, why in refused.items()}
-        keys, named = (yield from self._known_keys(jobs, now)), (yield from _named(jobs).steps())
-        if borrowed and any(job.name and job.name not in named for job in jobs):
-            named |= apart(self, _named(jobs)) or {}
-        # A caller submits each id only once. Under SERIALIZABLE, the search would lock the gap in which all new jobs arrive.
-        ids = set() if borrowed else (yield from _stored(jobs, repeated=repeated))
-        new: list[dict[str, Any]] = []
-        for n, job in enumerate(jobs):
-            if n in answers:
-                continue
-            key = _key(job)
-            taken = keys.get(key or "") or named.get(job.name or "")
-            if taken is None and job.id not in ids:
-                answers[n] = JobRef(job.id, duplicate=False)
-                new.append(job_row(job, now))
-                ids.add(job.id)
-                if key is not None:
-                    keys[key] = (job.id, job.request, None)
-                if job.name is not None:
-                    named[job.name] = (job.id, job.request, job.submitter)
-                continue
-            known, request, other = taken or (job.id, None, None)
-            cancelled = (yield from self._cancelled(known, job)) if key in keys and known != job.id else None
-            foreign = job.name is not None and other != job.submitter and not (yield from self._may_change(known, job))
-            answers[n] = repetition(job, known, request, cancelled, foreign)
-        queues = yield from self.missing_queues({row["queue"] for row in new})
-        # A new row in the caller's transaction would hold up the workers of its queue.
-        if queues and not (borrowed and apart(self, transaction()(self.add_queues)(queues))):
-            yield from self.add_queues(queues)
-        if new:
-            yield Query(sa.insert(t.job), new)
-        yield from self._remember(jobs, {row["id"] for row in new}, now)
-        return [answers[n] for n in range(len(jobs))]
-
-    @staticmethod
-    def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[dict[str, Any]]:
-        """Finds the jobs that already use the keys of new ones, as (job id, request, None). Deletes the keys that have expired."""
-        keys = [key for job in jobs if (key := _key(job))]
-        by_key: dict[str, Any] = {}
-        for some in portions(keys):
-            rows = yield Query(locking(sa.select(t.key).where(t.key.c.id.in_(some)), t.key))
-            by_key |= {row.id: (row.job_id, row.request, None) for row in rows if row.until >= now}
-            if expired := [row.id for row in rows if row.until < now]:
-                yield Query(Delete(t.key).where(t.key.c.id.in_(expired)))
-        return by_key
-
-    @staticmethod
-    def _remember(jobs: Sequence[NewJob], new: set[str], now: str) -> Steps[None]:
-        """Stores the idempotency keys of new jobs."""
-        until = shifted(now, KEY_SECONDS)
-        rows = [
-            {"id": key, "job_id": job.id, "request": job.request, "until": until}
-            for job in jobs
-            if job.id in new and (key := _key(job))
-        ]
-        if rows:
-            yield Query(sa.insert(t.key), rows)
-
-    @staticmethod
-    def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
-        """Returns the name of the user who cancelled a job, with the time and reason. None if it was not cancelled.
-
-        If a schedule itself was cancelled, and not just one of its runs, the cancelled tick was never claimed.
-        """
-        if (yield Query(sa.select(t.job.c.id).where(t.job.c.id == job_id))):
-            return None
-        r = t.run.c
-        never = r.claimed_at.is_(None) if isinstance(job.when, Schedule) else r.begun_at.is_(None)
-        rows = yield Query(
-            sa.select(r.reason, r.ended_at).where(r.job_id == job_id, r.state == "cancelled", never).limit(1)
-        )
-        return next((f"{reason} ({ended_at})" for reason, ended_at in rows), None)
-
-    def _may_change(self, job_id: str, job: NewJob) -> Steps[bool]:
-        """Whether the submitter of a new job may change the stored job that has its name."""
-        sender = None if job.submitter is None else Sender(job.submitter, ["change"])
-        (row,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
-        return (yield from self.allowed(sender, row))
-
-    # The statements for `take_over`.
-
-    @staticmethod
-    def lock_key(job: NewJob) -> Steps[str | None]:
-        return _job_of(t.key, str(_key(job)))
-
-    @staticmethod
-    def runner(job: NewJob) -> Steps[str | None]:
-        return _job_of(t.key_runner, t.runner_id(str(job.key), job.scope))
-
-    @staticmethod
-    def note_runner(job: NewJob, runner: str) -> Steps[None]:
-        return _put(t.key_runner, t.runner_id(str(job.key), job.scope), runner)
-
-    @staticmethod
-    def note_replaced(job_id: str, replacement: str) -> Steps[None]:
-        return _put(t.replaced_job, job_id, replacement)
-
-    @staticmethod
-    def free_key(job: NewJob) -> Steps[None]:
-        yield Query(sa.delete(t.key).where(t.key.c.id == _key(job)))
-
-    @staticmethod
-    def has_future(job_id: str) -> Steps[bool]:
-        return (yield from _exists(job_id, t.run.c.ended_at.is_(None)))
-
-    @staticmethod
-    def is_there(job_id: str) -> Steps[bool]:
-        return (yield from _exists(job_id, LIVE_OR_DEAD))
+@transaction()
+def submit(
+    store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+) -> Steps[list[JobRef | Refused]]:
+    borrowed = not own_transaction and store.dialect in MYSQL
+    if borrowed:
+        yield from gap_locks.reserve_keys({key for job in jobs if (key := key_of(job))})
+    if all(job.on_conflict == "refuse" for job in jobs):
+        return (yield from _submit(store, jobs, repeated=repeated, borrowed=borrowed))
+    answers: list[JobRef | Refused] = []
+    for job in jobs:  # one by one, because a job can replace an earlier one of the batch
+        answers += [(yield from _take_key(store, job, repeated=repeated, borrowed=borrowed))]
+    return answers
 
 
-def _job_of(table: sa.Table, id_: str) -> Steps[str | None]:
-    rows = yield Query(sa.select(table.c.job_id).where(table.c.id == id_).with_for_update())
-    return (rows[0][0] or None) if rows else None  # a placeholder of `gap_locks.py` has no job
+def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:
+    """Stores a job as its `on_conflict` says. Tries again if another submit has just stored a job with the same key."""
+    sent = [] if job.submitter is None else [(job.submitter, job.handler, job.queue, job.tenant)]
+    if sent and (refused := (yield from store.unsubmittable(sent))):  # before it replaces anything
+        return refused[0]
+    while True:
+        taken = yield from take_over(gap_locks.latest(store) if borrowed else store, job, repeated=repeated)
+        if isinstance(taken, JobRef):
+            return taken
+        (answer,) = yield from _submit(store, [taken], repeated=repeated, borrowed=borrowed)
+        if job.on_conflict == "refuse" or (isinstance(answer, JobRef) and answer.id == job.id):
+            return answer
 
 
-def _put(table: sa.Table, key: str, value: str) -> Steps[None]:
-    """Stores a row in a table of two columns."""
-    yield Query(sa.delete(table).where(table.c[0] == key))
-    yield Query(sa.insert(table).values((key, value)))
+def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
+    """`borrowed`: the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
+    now = yield from store.now()
+    described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
+    sent = [n for n, job in enumerate(jobs) if job.submitter is not None]
+    refused = yield from store.unsubmittable([described[n] for n in sent])
+    answers: dict[int, JobRef | Refused] = {sent[n]: why for n, why in refused.items()}
+    keys, named = (yield from _known_keys(jobs, now)), (yield from _named(jobs).steps())
+    if borrowed and any(job.name and job.name not in named for job in jobs):
+        named |= apart(store, _named(jobs)) or {}
+    # A caller submits each id only once. Under SERIALIZABLE, the search would lock the gap in which all new jobs arrive.
+    ids = set() if borrowed else (yield from _stored(jobs, repeated=repeated))
+    new: list[dict[str, Any]] = []
+    for n, job in enumerate(jobs):
+        if n in answers:
+            continue
+        key = key_of(job)
+        taken = keys.get(key or "") or named.get(job.name or "")
+        if taken is None and job.id not in ids:
+            answers[n] = JobRef(job.id, duplicate=False)
+            new.append(job_row(job, now))
+            ids.add(job.id)
+            if key is not None:
+                keys[key] = (job.id, job.request, None)
+            if job.name is not None:
+                named[job.name] = (job.id, job.request, job.submitter)
+            continue
+        known, request, other = taken or (job.id, None, None)
+        cancelled = (yield from _cancelled(known, job)) if key in keys and known != job.id else None
+        foreign = job.name is not None and other != job.submitter and not (yield from _may_change(known, job))
+        answers[n] = repetition(job, known, request, cancelled, foreign)
+    queues = {row["queue"] for row in new}
+    if not (borrowed and (yield from add_queues_apart(store, queues))):
+        yield from add_queues(store, queues)
+    if new:
+        yield Query(sa.insert(t.job), new)
+    yield from _remember(jobs, {row["id"] for row in new}, now)
+    return [answers[n] for n in range(len(jobs))]
 
 
-def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Steps[bool]:
-    """Whether a job has a row, or one of these runs. It is one statement, because a job can move between the two tables."""
-    stored = sa.select(t.job.c.id).where(t.job.c.id == job_id)
-    return bool((yield Query(sa.union_all(stored, sa.select(t.run.c.job_id).where(t.run.c.job_id == job_id, runs)))))
+def _known_keys(jobs: Sequence[NewJob], now: str) -> Steps[dict[str, Any]]:
+    """Finds the jobs that already use the keys of new ones, as (job id, request, None). Deletes the keys that have expired."""
+    keys = [key for job in jobs if (key := key_of(job))]
+    by_key: dict[str, Any] = {}
+    for some in portions(keys):
+        rows = yield Query(locking(sa.select(t.key).where(t.key.c.id.in_(some)), t.key))
+        by_key |= {row.id: (row.job_id, row.request, None) for row in rows if row.until >= now}
+        if expired := [row.id for row in rows if row.until < now]:
+            yield Query(Delete(t.key).where(t.key.c.id.in_(expired)))
+    return by_key
+
+
+def _remember(jobs: Sequence[NewJob], new: set[str], now: str) -> Steps[None]:
+    """Stores the idempotency keys of new jobs."""
+    until = shifted(now, KEY_SECONDS)
+    rows = [
+        {"id": key, "job_id": job.id, "request": job.request, "until": until}
+        for job in jobs
+        if job.id in new and (key := key_of(job))
+    ]
+    if rows:
+        yield Query(sa.insert(t.key), rows)
+
+
+def _cancelled(job_id: str, job: NewJob) -> Steps[str | None]:
+    """Returns the name of the user who cancelled a job, with the time and reason. None if it was not cancelled.
+
+    If a schedule itself was cancelled, and not just one of its runs, the cancelled tick was never claimed.
+    """
+    if (yield Query(sa.select(t.job.c.id).where(t.job.c.id == job_id))):
+        return None
+    r = t.run.c
+    never = r.claimed_at.is_(None) if isinstance(job.when, Schedule) else r.begun_at.is_(None)
+    rows = yield Query(
+        sa.select(r.reason, r.ended_at).where(r.job_id == job_id, r.state == "cancelled", never).limit(1)
+    )
+    return next((f"{reason} ({ended_at})" for reason, ended_at in rows), None)
+
+
+def _may_change(job_id: str, job: NewJob) -> Steps[bool]:
+    """Whether the submitter of a new job may change the stored job that has its name."""
+    sender = None if job.submitter is None else Sender(job.submitter, ["change"])
+    (row,) = yield Query(sa.select(t.job).where(t.job.c.id == job_id))
+    return (yield from allowed(sender, row))
 
 
 @transaction()
@@ -233,8 +187,3 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
         "runs_left": job.when.max_runs,
         "zone_data": mark,
     }
-
-
-def _key(job: NewJob) -> str | None:
-    """The id of a job's idempotency key."""
-    return None if job.key is None else t.key_id(job.key, job.scope)

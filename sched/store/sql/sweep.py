@@ -10,7 +10,6 @@ from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.limits.declarations import settle_limits
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.base import Base
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Swept
 
@@ -18,66 +17,61 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.base.ids import RunKey
+    from rota.sched.store.sql.base import Base
 
 
-class Sweep(Base):
-    """Sweeps, and the redispatch of dead-lettered runs."""
+@transaction()
+def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
+    """Declares members dead that sent no heartbeat for `lease` seconds, and recovers runs that lost their worker or message.
 
-    @transaction()
-    def sweep(self, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
-        """Declares members dead that sent no heartbeat for `lease` seconds, and recovers runs that lost their worker or message.
+    If the last sweep was more than a lease ago, all live members get a new lease.
+    """
+    ((swept, scanned),) = yield Query(sa.select(t.store.c.swept_at, t.store.c.scanned_at).with_for_update())
+    now, m = (yield from store.now()), t.member.c
+    gap = abs(seconds_between(swept, now)) if swept else lease + 1
+    paused = gap > lease
+    # Sweeps are less than half a lease apart. What is beyond that was a pause of the store, so heartbeats had to wait, too.
+    late = sa.select(m.id).where(m.state == "live", m.beat_at < shifted(now, -lease - max(0.0, gap - lease / 2)))
+    dead = [] if paused else [row[0] for row in (yield Query(late.order_by(m.id).with_for_update(skip_locked=True)))]
+    if paused:
+        yield Query(sa.update(t.member).where(m.state == "live").values(beat_at=now))
+    if swept and swept > shifted(now, STEP_SECONDS):  # housekeeping may not have seen that the clock was ahead
+        yield Query(sa.update(t.store).where(sa.func.coalesce(t.store.c.kept_at, "") < swept).values(kept_at=swept))
+    if dead:
+        yield Query(sa.update(t.member).where(m.id.in_(dead)).values(state="dead", ended_at=now))
+    recent = yield Query(sa.select(m.id).where(m.state != "live", m.ended_at > shifted(scanned or now, -10)).limit(1))
+    scan = scanned is None or bool(recent) or not shifted(now, -after / 4) < scanned <= now
+    yield Query(sa.update(t.store).values(swept_at=now, **({"scanned_at": now} if scan else {})))
+    if scan:
+        yield from settle_limits(store)
+    return (yield from _recover(store, dead, now, empty, after)) if scan else Swept()
 
-        If the last sweep was more than a lease ago, all live members get a new lease.
-        """
-        ((swept, scanned),) = yield Query(sa.select(t.store.c.swept_at, t.store.c.scanned_at).with_for_update())
-        now, m = (yield from self.now()), t.member.c
-        gap = abs(seconds_between(swept, now)) if swept else lease + 1
-        paused = gap > lease
-        # Sweeps are less than half a lease apart. What is beyond that was a pause of the store, so heartbeats had to wait, too.
-        late = sa.select(m.id).where(m.state == "live", m.beat_at < shifted(now, -lease - max(0.0, gap - lease / 2)))
-        dead = (
-            [] if paused else [row[0] for row in (yield Query(late.order_by(m.id).with_for_update(skip_locked=True)))]
-        )
-        if paused:
-            yield Query(sa.update(t.member).where(m.state == "live").values(beat_at=now))
-        if swept and swept > shifted(now, STEP_SECONDS):  # housekeeping may not have seen that the clock was ahead
-            yield Query(sa.update(t.store).where(sa.func.coalesce(t.store.c.kept_at, "") < swept).values(kept_at=swept))
-        if dead:
-            yield Query(sa.update(t.member).where(m.id.in_(dead)).values(state="dead", ended_at=now))
-        recent = yield Query(
-            sa.select(m.id).where(m.state != "live", m.ended_at > shifted(scanned or now, -10)).limit(1)
-        )
-        scan = scanned is None or bool(recent) or not shifted(now, -after / 4) < scanned <= now
-        yield Query(sa.update(t.store).values(swept_at=now, **({"scanned_at": now} if scan else {})))
-        if scan:
-            yield from settle_limits(self)
-        return (yield from self._recover(dead, now, empty, after)) if scan else Swept()
 
-    def _recover(self, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:
-        """Moves the runs that need help."""
-        m, counts, moved, deaths = t.member.c, Counter[str](), [], []
-        runs = yield from self.lock_free_runs(t.run.c.ended_at.is_(None))
-        rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so that no run has a newer worker
-        members = {member: (state == "live", watermark) for member, state, watermark in rows}
-        newest: defaultdict[str, str] = defaultdict(str)
-        for run in runs:
-            if run.state == "running":
-                newest[run.queue] = max(newest[run.queue], run.sent)
-        for run in runs:
-            if (help_ := run.recovered(now, members, empty, newest, after)) is None:
-                continue
-            event, again = help_
-            counts[event] += 1
-            moved.append(again)
-            if event == "poison":
-                deaths.append(again.to_death())
-        yield from self.write(moved)
-        return Swept.of(dead, counts, deaths)
+def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:
+    """Moves the runs that need help."""
+    m, counts, moved, deaths = t.member.c, Counter[str](), [], []
+    runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None))
+    rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so that no run has a newer worker
+    members = {member: (state == "live", watermark) for member, state, watermark in rows}
+    newest: defaultdict[str, str] = defaultdict(str)
+    for run in runs:
+        if run.state == "running":
+            newest[run.queue] = max(newest[run.queue], run.sent)
+    for run in runs:
+        if (help_ := run.recovered(now, members, empty, newest, after)) is None:
+            continue
+        event, again = help_
+        counts[event] += 1
+        moved.append(again)
+        if event == "poison":
+            deaths.append(again.to_death())
+    yield from store.write(moved)
+    return Swept.of(dead, counts, deaths)
 
-    @transaction()
-    def redispatch(self, refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
-        """Publishes the runs of dead-lettered messages again. Returns their number. `refs` are (key, dispatch number)."""
-        (runs, _), now = (yield from self.free_runs_of({key for key, _ in refs})), (yield from self.now())
-        lost = [run for key, number in refs if (run := runs.get(key)) and run.idle and run.dispatch == number]
-        yield from self.write(run.published_again("given up", now) for run in lost)
-        return len(lost)
+
+@transaction()
+def redispatch(store: Base, refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
+    (runs, _), now = (yield from store.free_runs_of({key for key, _ in refs})), (yield from store.now())
+    lost = [run for key, number in refs if (run := runs.get(key)) and run.idle and run.dispatch == number]
+    yield from store.write(run.published_again("given up", now) for run in lost)
+    return len(lost)

@@ -9,15 +9,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.access import SHELL, Right, forbidden
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.base.errors import Refused
-    from rota.sched.base.ids import IdRange
     from rota.sched.model.access import Sender
+    from rota.sched.store.postgres.jobs.base import Base
 
 
 def may(row: str, needs: str = "%(needs)s::text[]", user: str = "%(user)s::text") -> str:
@@ -39,20 +38,6 @@ PERMITTED = " union all ".join(
     f"(select 1 from rota.{table} x where x.{column} = %(id)s and {may('x')} limit 1)" for table, column in PLACES
 )
 
-
-def _ends(table: str, column: str) -> str:
-    """The first three ids of a range and its last id. That is enough to tell one job from several."""
-    within = f"select {column} as id from rota.{table} where {column} between %(low)s and %(high)s order by {column}"
-    return f"({within} limit 3) union all ({within} desc limit 1)"
-
-
-WITH_KEY = """
-select job_id::text, 1 as rank from rota.key k where scope = '' and key = %(key)s and (until > clock_timestamp()
-  or (select true from rota.job j where j.id = k.job_id) or (select true from rota.run r where r.job_id = k.job_id limit 1))
-union all select job_id::text, 2 from rota.former_name where name = %(key)s and until > clock_timestamp()
-order by rank limit 1
-"""
-FIND = f"select distinct id::text from ({' union all '.join(_ends(*place) for place in PLACES)}) x order by 1 limit 5"
 
 _ALLOWED = may("x", "array['submit']", "x.submitter")
 UNSUBMITTABLE = f"""
@@ -76,53 +61,38 @@ returning {_COLUMNS}
 """
 
 
-class Access(Shared):
-    """Access rights of AMQP users. Schedulers do not cache them."""
+@transaction()
+def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
+    if not (allow or revoke):
+        return [Right(*row) for row in (yield Query(RIGHTS))]
+    changed = []
+    for sql, rights in ((ALLOW, allow), (REVOKE, revoke)):
+        if rights:
+            names = ("users", "actions", "handlers", "queues", "tenants")
+            columns = map(list, zip(*rights, strict=True))
+            changed += yield Query(sql, dict(zip(names, columns, strict=True)))
+    return sorted([Right(*row) for row in changed], key=str)
 
-    @transaction()
-    def access(self, allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[list[Right]]:
-        """Adds rights, or removes all rights that `revoke` covers, and returns them. Without arguments, returns all rights."""
-        if not (allow or revoke):
-            return [Right(*row) for row in (yield Query(RIGHTS))]
-        changed = []
-        for sql, rights in ((ALLOW, allow), (REVOKE, revoke)):
-            if rights:
-                names = ("users", "actions", "handlers", "queues", "tenants")
-                columns = map(list, zip(*rights, strict=True))
-                changed += yield Query(sql, dict(zip(names, columns, strict=True)))
-        return sorted([Right(*row) for row in changed], key=str)
 
-    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
-        """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index.
+def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
+    """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index.
 
-        Either the user lacks the right, or the queue is unknown.
-        """
-        users, handlers, queues, tenants = map(list, zip(*jobs, strict=True))
-        params = {"submitters": users, "handlers": handlers, "queues": queues, "tenants": tenants}
-        rows = yield Query(UNSUBMITTABLE, params)
-        refusals = {}
-        for n, allowed in rows:
-            user, handler, queue, tenant = jobs[n - 1]
-            refusals[n - 1] = (
-                (yield from self.no_such_queue(queue)) if allowed else forbidden(user, handler, queue, tenant)
-            )
-        return refusals
+    Either the user lacks the right, or the queue is unknown.
+    """
+    users, handlers, queues, tenants = map(list, zip(*jobs, strict=True))
+    params = {"submitters": users, "handlers": handlers, "queues": queues, "tenants": tenants}
+    rows = yield Query(UNSUBMITTABLE, params)
+    refusals = {}
+    for n, allowed in rows:
+        user, handler, queue, tenant = jobs[n - 1]
+        refusals[n - 1] = (
+            (yield from store.no_such_queue(queue)) if allowed else forbidden(user, handler, queue, tenant)
+        )
+    return refusals
 
-    @staticmethod
-    def jobs_named(name: str) -> Steps[list[str]]:
-        return [job_id for (job_id,) in (yield Query("select id::text from rota.job where name = %s", [name]))]
 
-    @staticmethod
-    def jobs_with_key(key: str) -> Steps[list[str]]:
-        return [job_id for job_id, _ in (yield Query(WITH_KEY, {"key": key}))]
-
-    @staticmethod
-    def jobs_between(span: IdRange) -> Steps[list[str]]:
-        return [job_id for (job_id,) in (yield Query(FIND, span._asdict()))]
-
-    @staticmethod
-    def permitted(sender: Sender, job_id: str) -> Steps[bool]:
-        return bool((yield Query(PERMITTED, {"id": job_id, **rights_of(sender)})))
+def permitted(sender: Sender, job_id: str) -> Steps[bool]:
+    return bool((yield Query(PERMITTED, {"id": job_id, **rights_of(sender)})))
 
 
 def rights_of(sender: Sender | None) -> dict[str, Any]:

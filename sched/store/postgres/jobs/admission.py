@@ -27,13 +27,13 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.held import unless_paused
-from rota.sched.store.postgres.jobs.replaced import drop_replaced
-from rota.sched.store.postgres.jobs.shared import Shared
+from rota.sched.store.postgres.jobs.on_conflict import drop_replaced
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
 # Runs with a `ready_at` have given up their slots.
@@ -141,56 +141,53 @@ returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left
 ADMIT, PROBE = _admit("r.due_at"), _admit("r.begun_at nulls first, r.due_at")
 
 
-class Admission(Shared):
-    """The runs that wait for their limits."""
+def occupied() -> Steps[list[Slot]]:
+    return [Slot(*row) for row in (yield Query(SLOTS))]
 
-    @staticmethod
-    def occupied() -> Steps[list[Slot]]:
-        return [Slot(*row) for row in (yield Query(SLOTS))]
 
-    @staticmethod
-    def lanes(most: int) -> Steps[list[HeldGroup]]:
-        return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most}))]
+def lanes(most: int) -> Steps[list[HeldGroup]]:
+    return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most}))]
 
-    @staticmethod
-    def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
-        return [gates for (gates,) in (yield Query(BETWEEN, {"low": low, "high": high, "most": most}))]
 
-    @staticmethod
-    def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
-        return [HeldGroup(*row) for row in (yield Query(GROUPS_IN, {"gates": list(gates), "most": most}))]
+def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
+    return [gates for (gates,) in (yield Query(BETWEEN, {"low": low, "high": high, "most": most}))]
 
-    @staticmethod
-    def withdraw_groups(name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG004 - the gates have the name
-        yield Query(WITHDRAW_GROUPS, {"gates": list(gates)})
 
-    @staticmethod
-    def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
-        ((number,),) = yield Query(AHEAD, {"limits": limits, "due_at": due_at, "most": most})
-        return int(number)
+def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
+    return [HeldGroup(*row) for row in (yield Query(GROUPS_IN, {"gates": list(gates), "most": most}))]
 
-    @staticmethod
-    def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
-        free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
-        busy = {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
-        yield from drop_replaced(busy)  # their attempts may have ended before the replacement was committed
-        return free - busy
 
-    def admit(self, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
-        """Starts held runs whose limits have room."""
-        now = yield from self.lock_turns()
-        me.bookmarks.sweep = BUSY_SWEEP if time.monotonic() < me.busy_until else SWEEP
-        turns = yield from look(self, me.bookmarks, {queue for _, queue in me.lanes}, now, most)
-        rows = []
-        for statement, probing in ((ADMIT, False), (PROBE, True)):
-            if take := {group.limits: n for group, n in turns.take.items() if (group in turns.probes) == probing}:
-                rows += yield Query(statement, {"member": me.member, "groups": [*take], "numbers": [*take.values()]})
-        given = {Dispatch(number, *run): limits for limits, number, *run in rows if number}
-        found = yield from unless_paused(list(given))
-        if states := turns.states_after(given[run] for run in found):
-            yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
-        me.any_held = me.bookmarks.any_held
-        me.turn_at = time.monotonic() + (0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait)
-        if len(given) < len(rows):  # some runs have to pass their limits again
-            me.any_ready, me.poll_at = True, 0.0
-        return found
+def withdraw_groups(name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - the gates have the name
+    yield Query(WITHDRAW_GROUPS, {"gates": list(gates)})
+
+
+def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
+    ((number,),) = yield Query(AHEAD, {"limits": limits, "due_at": due_at, "most": most})
+    return int(number)
+
+
+def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
+    free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
+    busy = {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
+    yield from drop_replaced(busy)  # their attempts may have ended before the replacement was committed
+    return free - busy
+
+
+def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
+    """Starts held runs whose limits have room."""
+    now = yield from store.lock_turns()
+    me.bookmarks.sweep = BUSY_SWEEP if time.monotonic() < me.busy_until else SWEEP
+    turns = yield from look(store, me.bookmarks, {queue for _, queue in me.lanes}, now, most)
+    rows = []
+    for statement, probing in ((ADMIT, False), (PROBE, True)):
+        if take := {group.limits: n for group, n in turns.take.items() if (group in turns.probes) == probing}:
+            rows += yield Query(statement, {"member": me.member, "groups": [*take], "numbers": [*take.values()]})
+    given = {Dispatch(number, *run): limits for limits, number, *run in rows if number}
+    found = yield from unless_paused(list(given))
+    if states := turns.states_after(given[run] for run in found):
+        yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
+    me.any_held = me.bookmarks.any_held
+    me.turn_at = time.monotonic() + (0.0 if len(found) < len(rows) or len(rows) >= most else turns.wait)
+    if len(given) < len(rows):  # some runs have to pass their limits again
+        me.any_ready, me.poll_at = True, 0.0
+    return found

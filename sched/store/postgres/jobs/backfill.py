@@ -57,19 +57,15 @@ select pg_notify('{WAKE_CHANNEL}', {late("min(ready_at)", "true")}) from added
 """
 
 
-class Backfills:
-    """The statements for `next_batch`."""
+def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
+    values = {"id": job_id, "first": first, "last": last, "since": first if glance else "-infinity"}
+    return [Recorded(*row) for row in (yield Query(RECORDED, values))]
 
-    @staticmethod
-    def recorded(job_id: str, first: str, last: str, *, glance: bool) -> Steps[list[Recorded]]:
-        values = {"id": job_id, "first": first, "last": last, "since": first if glance else "-infinity"}
-        return [Recorded(*row) for row in (yield Query(RECORDED, values))]
 
-    @staticmethod
-    def kept_seconds() -> Steps[float | None]:
-        return next((seconds for (seconds,) in (yield Query(KEPT))), None)
+def kept_seconds() -> Steps[float | None]:
+    return next((seconds for (seconds,) in (yield Query(KEPT))), None)
 
-    @staticmethod
-    def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:  # noqa: ARG004 - history keeps each series
-        arrays = {name: [getattr(fill, name) for fill in fills] for name in Fill._fields}
-        yield Query(ADD, {"id": job_id, **arrays})
+
+def add_fills(job_id: str, schedule: Schedule, fills: Sequence[Fill]) -> Steps[None]:  # noqa: ARG001 - history keeps each series
+    arrays = {name: [getattr(fill, name) for fill in fills] for name in Fill._fields}
+    yield Query(ADD, {"id": job_id, **arrays})

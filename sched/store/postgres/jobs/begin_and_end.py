@@ -38,7 +38,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
     with_error,
 )
-from rota.sched.store.postgres.jobs.replaced import IS_REPLACED, drop_replaced
+from rota.sched.store.postgres.jobs.on_conflict import IS_REPLACED, drop_replaced
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -286,74 +286,70 @@ where {SAME_RUN} and r.owner = %(member)s and r.state = 'running'
 """
 
 
-class BeginAndEnd:
-    """From begin to end. Each statement commits on its own, and the work may stop after any of them."""
+@transaction(pinned=True, generic=True, single=True)
+def begin(
+    member: int,
+    refs: Sequence[tuple[RunKey, int]],
+    handlers: Collection[str] | None = None,
+    unknown_after: float = 3600.0,
+) -> Steps[Begins]:
+    """Begins runs that are waiting, or whose retry is due, under the given dispatch numbers.
 
-    @transaction(pinned=True, generic=True, single=True)
-    def begin(
-        self,
-        member: int,
-        refs: Sequence[tuple[RunKey, int]],
-        handlers: Collection[str] | None = None,
-        unknown_after: float = 3600.0,
-    ) -> Steps[Begins]:
-        """Begins runs that are waiting, or whose retry is due, under the given dispatch numbers.
+    `refs` are (key, dispatch number), with each key once. `handlers` restricts the runs to these handlers. If no worker has
+    had a run's handler for `unknown_after` seconds, the run is dead. Raises Superseded if the worker is not a live member.
+    """
+    refs = sorted(refs)
+    rows = yield Query(
+        BEGIN, {"member": member, **_refs(refs), "handlers": None if handlers is None else quoted(handlers)}
+    )
+    if not rows:
+        raise Superseded(f"worker {member} was declared dead and cannot begin runs")
+    begun = [Begun._make((refs[row[1] - 1][0], *row[2:])) for row in rows if row[1] is not None]
+    if len(begun) == len(refs):
+        return Begins(begun, {})
+    taken = {b.key for b in begun}
+    return (yield from _refuse(begun, [ref for ref in refs if ref[0] not in taken], handlers, unknown_after))
 
-        `refs` are (key, dispatch number), with each key once. `handlers` restricts the runs to these handlers. If no worker has
-        had a run's handler for `unknown_after` seconds, the run is dead. Raises Superseded if the worker is not a live member.
-        """
-        refs = sorted(refs)
-        rows = yield Query(
-            BEGIN, {"member": member, **_refs(refs), "handlers": None if handlers is None else quoted(handlers)}
-        )
-        if not rows:
-            raise Superseded(f"worker {member} was declared dead and cannot begin runs")
-        begun = [Begun._make((refs[row[1] - 1][0], *row[2:])) for row in rows if row[1] is not None]
-        if len(begun) == len(refs):
-            return Begins(begun, {})
-        taken = {b.key for b in begun}
-        return (yield from _refuse(begun, [ref for ref in refs if ref[0] not in taken], handlers, unknown_after))
 
-    @transaction(pinned=True, generic=True, single=True)
-    def settle(self, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
-        """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
-        if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
-            rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on))
-            yield from _notify(rows)
-            return {} if rows else (yield from _standings([end.key]))[0]
-        return (yield from _settle(ends))
+@transaction(pinned=True, generic=True, single=True)
+def settle(ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
+    """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
+    if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
+        rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on))
+        yield from _notify(rows)
+        return {} if rows else (yield from _standings([end.key]))[0]
+    return (yield from _settle(ends))
 
-    @staticmethod
-    def holds(key: RunKey, fence: int) -> Steps[bool]:
-        return bool((yield Query(HOLDS, (*key, fence))))
 
-    @transaction(pinned=True)
-    def commit_checkpoint(self, end: End) -> Steps[dict[RunKey, Standing]]:
-        """Like `settle` for one checkpoint, which also outlasts a redrive. A new one shows that the run is no poison."""
-        if not (refused := (yield from _settle([end]))):
-            yield Query(COPY_CHECKPOINT, (*end.key, end.result))
-        return refused
+def holds(key: RunKey, fence: int) -> Steps[bool]:
+    return bool((yield Query(HOLDS, (*key, fence))))
 
-    @transaction(pinned=True, generic=True, single=True, again=True)
-    def compare(
-        self,
-        member: int,
-        executing: Collection[tuple[RunKey, int]],
-        doubtful: Collection[RunKey] = (),
-        progress: Sequence[End] = (),
-    ) -> Steps[set[tuple[RunKey, int]]]:
-        """Compares the worker's runs with the store's. `executing` are the runs that the worker executes, as (key, fence).
 
-        The `doubtful` runs come from a `begin` whose response was lost. If the store gave them to the worker, they become ready
-        again without spending an attempt. Also stores `progress`, and returns the runs that the worker should cancel.
-        """
-        keys = sorted({*doubtful, *(key for key, _ in executing)})
-        rows = yield Query(OWNED, {"member": member, **_keys(keys)})
-        owned = {(RunKey(job_id, at), fence): rest for job_id, at, fence, *rest in rows}
-        yield from _settle(
-            [*(unknown_to_worker(*run, *owned[run]) for run in owned if run not in executing), *progress]
-        )
-        return {run for run, (_, cancel) in owned.items() if cancel and run in executing}
+@transaction(pinned=True)
+def commit_checkpoint(end: End) -> Steps[dict[RunKey, Standing]]:
+    """Like `settle` for one checkpoint, which also outlasts a redrive. A new one shows that the run is no poison."""
+    if not (refused := (yield from _settle([end]))):
+        yield Query(COPY_CHECKPOINT, (*end.key, end.result))
+    return refused
+
+
+@transaction(pinned=True, generic=True, single=True, again=True)
+def compare(
+    member: int,
+    executing: Collection[tuple[RunKey, int]],
+    doubtful: Collection[RunKey] = (),
+    progress: Sequence[End] = (),
+) -> Steps[set[tuple[RunKey, int]]]:
+    """Compares the worker's runs with the store's. `executing` are the runs that the worker executes, as (key, fence).
+
+    The `doubtful` runs come from a `begin` whose response was lost. If the store gave them to the worker, they become ready
+    again without spending an attempt. Also stores `progress`, and returns the runs that the worker should cancel.
+    """
+    keys = sorted({*doubtful, *(key for key, _ in executing)})
+    rows = yield Query(OWNED, {"member": member, **_keys(keys)})
+    owned = {(RunKey(job_id, at), fence): rest for job_id, at, fence, *rest in rows}
+    yield from _settle([*(unknown_to_worker(*run, *owned[run]) for run in owned if run not in executing), *progress])
+    return {run for run, (_, cancel) in owned.items() if cancel and run in executing}
 
 
 def _refuse(

@@ -7,19 +7,19 @@ from typing import TYPE_CHECKING, Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancel, Cancelled
-from rota.sched.model.states import follows_claim
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.fragments import (
+    CANCEL_NOTE,
+    JOB_TO_HISTORY,
     JOB_TO_RUN,
+    PAST,
+    REMEMBER,
     WAKE_CHANNEL,
     late,
     sleeps_past,
-    state_that,
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
-from rota.sched.store.postgres.jobs.cancel import CANCEL_JOB, CANCEL_RUNS
-from rota.sched.store.postgres.jobs.fire_schedules import ADVANCE, arrays, cancel_replaced
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -27,7 +27,45 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rota.sched.model.access import Sender
-    from rota.sched.model.planning import TickPlan
+
+# A run can begin or stop running after this statement took its snapshot, so only the state in `locked` decides its fate. Without
+# `running`, runs that were already running stay unlocked: the transaction of a caller who replaces a job must not delay their end.
+CANCEL_RUNS = f"""
+with seen as materialized (
+  select scheduled_for, state = 'running' and not %(running)s as spared from rota.run
+  where job_id = %(id)s and (%(tick)s::timestamptz is null or scheduled_for = %(tick)s)
+),
+locked as materialized (
+  select scheduled_for, state = 'running' as runs from rota.run
+  where job_id = %(id)s and scheduled_for = any(array(select scheduled_for from seen where not spared))
+  order by scheduled_for for update
+),
+gone as (
+  delete from rota.run
+  where job_id = %(id)s and scheduled_for = any(array(select scheduled_for from locked where not runs)) returning *
+),
+past as (
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
+  select {PAST}, clock_timestamp(), 'cancelled', %(reason)s, errors from gone returning 1
+),
+stopping as (
+  update rota.run set cancel_requested = true, cancel_reason = coalesce(cancel_reason, %(reason)s)
+  where %(running)s and job_id = %(id)s and scheduled_for = any(array(select scheduled_for from locked where runs)) returning 1
+),
+notified as (select pg_notify('{WAKE_CHANNEL}', '{CANCEL_NOTE}' || %(id)s) where exists (select from stopping))
+select (select count(*) from past), (select count(*) from stopping) + 0 * (select count(*) from notified),
+  (select count(*) from seen where spared) + (select count(*) from locked where runs)
+"""
+
+CANCEL_JOB = f"""
+with gone as (delete from rota.job where id = %(id)s returning *),
+remembered as ({REMEMBER})
+insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
+select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0,
+  case when policy ? 'needs' then scheduled_for else next_run_at end
+from gone returning 1
+"""
+
 
 # This waits for a claim that has locked the row. Later claims skip the row.
 LOCK = f"""
@@ -35,6 +73,7 @@ select zone_data, handler, queue, tenant, args, schedule, policy, name, version,
   scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason
 from rota.job where id = %(id)s and {may("job")} for update
 """
+
 # This runs after LOCK, so it sees the runs of a claim that LOCK waited for. Its time is the time of the change.
 STANDING = """
 select clock_timestamp(), count(*)::int from rota.run where job_id = %(id)s
@@ -56,12 +95,6 @@ update rota.job set changes = case when jsonb_array_length(changes) >= %(kept)s 
 where id = %(id)s
 """
 
-# Only schedulers publish. They give a run its dispatch number at `ready_at`, if its limits have room then.
-READY = f"""
-update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
-from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
-where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_claim)}
-"""
 
 EXTRA = f"""
 insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, due_at, claimed_at, ready_at, expires_at)
@@ -110,69 +143,58 @@ where id = %(id)s
 """
 
 
-class Changes:
-    """Users' changes to jobs, runs and queues."""
+def cancel(job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+    params = {"id": job_id, "tick": tick, "running": change.running, "reason": change.why}
+    jobs = [] if tick else (yield Query(CANCEL_JOB, params))
+    ((runs, stopping, running),) = yield Query(CANCEL_RUNS, params)
+    return Cancelled(bool(jobs), runs, stopping, running)
 
-    @staticmethod
-    def cancel(job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        params = {"id": job_id, "tick": tick, "running": change.running, "reason": change.why}
-        jobs = [] if tick else (yield Query(CANCEL_JOB, params))
-        ((runs, stopping, running),) = yield Query(CANCEL_RUNS, params)
-        return Cancelled(bool(jobs), runs, stopping, running)
 
-    @staticmethod
-    def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
-        rows = yield Query(LOCK, {"id": job_id, **rights_of(sender)})
-        if not rows:
-            return None
-        (standing,) = yield Query(STANDING, {"id": job_id})
-        return StoredJob(*standing, *rows[0])
+def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
+    rows = yield Query(LOCK, {"id": job_id, **rights_of(sender)})
+    if not rows:
+        return None
+    (standing,) = yield Query(STANDING, {"id": job_id})
+    return StoredJob(*standing, *rows[0])
 
-    @staticmethod
-    def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-        yield Query(ADD_QUEUE, {"queue": columns["queue"]})
-        as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
-        yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "args": for_jsonb(columns["args"])})
 
-    @staticmethod
-    def settle_ticks(job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
-        yield from cancel_replaced(plan)
-        yield Query(ADVANCE, {"member": None, **arrays(plan)})
-        if ready:
-            yield Query(READY, {"id": job_id, "ticks": list(ready), "ats": list(ready.values())})
+def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+    yield Query(ADD_QUEUE, {"queue": columns["queue"]})
+    as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
+    yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "args": for_jsonb(columns["args"])})
 
-    @staticmethod
-    def add_run(job_id: str, at: datetime) -> Steps[None]:
-        yield Query(EXTRA, {"id": job_id, "at": at})
 
-    @staticmethod
-    def hasten(job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
-        locked = yield Query(LOCK_RETRYING, {"id": job_id, "ticks": list(begun)})
-        ticks = [at for at, begun_at in locked if begun_at == begun[at]]
-        if ticks:
-            yield Query(HASTEN, {"id": job_id, "ticks": ticks})
-            yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")
-        return ticks
+def add_run(job_id: str, at: datetime) -> Steps[None]:
+    yield Query(EXTRA, {"id": job_id, "at": at})
 
-    @staticmethod
-    def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
-        yield Query(NOTE, {"id": job_id, "note": Jsonb(entry), "kept": kept})
 
-    @staticmethod
-    def wake(job_id: str, *, at_once: bool) -> Steps[None]:
-        yield Query(WAKE, {"id": job_id, "at_once": at_once})
+def hasten(job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
+    locked = yield Query(LOCK_RETRYING, {"id": job_id, "ticks": list(begun)})
+    ticks = [at for at, begun_at in locked if begun_at == begun[at]]
+    if ticks:
+        yield Query(HASTEN, {"id": job_id, "ticks": ticks})
+        yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")
+    return ticks
 
-    @staticmethod
-    def wake_at_commit(job_id: str) -> Steps[None]:
-        yield Query(WAKE_AT_COMMIT, {"id": job_id})
 
-    @staticmethod
-    def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
-        rows = yield Query(LOCK_QUEUE_PAUSE if queue else LOCK_JOB_PAUSE, {"id": name})
-        return next(((now, Paused(*pause)) for now, *pause in rows), None)
+def note(job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
+    yield Query(NOTE, {"id": job_id, "note": Jsonb(entry), "kept": kept})
 
-    @staticmethod
-    def write_pause(name: str, state: Paused, *, queue: bool) -> Steps[None]:
-        yield Query(PAUSE_QUEUE if queue else PAUSE_JOB, {"id": name, **state._asdict()})
-        if queue and not state.paused:
-            yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")
+
+def wake(job_id: str, *, at_once: bool) -> Steps[None]:
+    yield Query(WAKE, {"id": job_id, "at_once": at_once})
+
+
+def wake_at_commit(job_id: str) -> Steps[None]:
+    yield Query(WAKE_AT_COMMIT, {"id": job_id})
+
+
+def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
+    rows = yield Query(LOCK_QUEUE_PAUSE if queue else LOCK_JOB_PAUSE, {"id": name})
+    return next(((now, Paused(*pause)) for now, *pause in rows), None)
+
+
+def write_pause(name: str, state: Paused, *, queue: bool) -> Steps[None]:
+    yield Query(PAUSE_QUEUE if queue else PAUSE_JOB, {"id": name, **state._asdict()})
+    if queue and not state.paused:
+        yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")

@@ -36,8 +36,6 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook, Walk, share
 from rota.sched.store.postgres.jobs.limits import REGATING
-from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
 
@@ -45,7 +43,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
     from datetime import datetime
 
+    from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.postgres.jobs.lanes import Lane
+    from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
 DISPATCH = f"dispatch, job_id::text, {tick('scheduled_for')}, queue, left(handler, 100), left(tenant, 100)"
 
@@ -169,34 +169,27 @@ select now(), was_ready, limits, {DISPATCH} from me left join given on true
 """
 
 
-class Claims(Shared):
-    """Claims. The store's clock decides what is due."""
+@transaction(pinned=True, generic=True, single=True)
+def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
+    """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Takes at most `limit` in total.
 
-    def scheduler(self, member: int) -> SchedulerState:
-        """The state of a scheduler."""
-        return self.schedulers.setdefault(member, SchedulerState(member))
-
-    @transaction(pinned=True, generic=True, single=True)
-    def claim(self, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
-        """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Takes at most `limit` in total.
-
-        Raises Superseded if the member is not live. If the response is lost, the claim may have committed. The scheduler must
-        then join under a new id, and a sweep has the runs published.
-        """
-        me, wait, polled, busy = self.scheduler(member), 0.0, False, True
-        me.set_lanes(closed)
-        if me.admitting and me.idle and time.monotonic() < me.poll_at:
-            return Claimed([], 0.0, firing=True, queues=None)  # a slot has become free, and nothing else has happened
-        if me.idle or time.monotonic() >= me.poll_at:
-            wait, busy = yield from _poll(me, closed, deaf=not self.listening)
-            polled = True
-        if busy and limit:
-            yield from _take(me, limit)
-        dispatches, me.taken = me.taken, []
-        if len(dispatches) >= limit > 0:
-            me.busy_until = time.monotonic() + pacing.BUSY_SECONDS
-        wait = pacing.wait_after_claim(me, wait, busy=busy, firing=me.firing)
-        return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.quiet)
+    Raises Superseded if the member is not live. If the response is lost, the claim may have committed. The scheduler must
+    then join under a new id, and a sweep has the runs published.
+    """
+    me, wait, polled, busy = store.scheduler(member), 0.0, False, True
+    me.set_lanes(closed)
+    if me.admitting and me.idle and time.monotonic() < me.poll_at:
+        return Claimed([], 0.0, firing=True, queues=None)  # a slot has become free, and nothing else has happened
+    if me.idle or time.monotonic() >= me.poll_at:
+        wait, busy = yield from _poll(me, closed, deaf=not store.listening)
+        polled = True
+    if busy and limit:
+        yield from _take(me, limit)
+    dispatches, me.taken = me.taken, []
+    if len(dispatches) >= limit > 0:
+        me.busy_until = time.monotonic() + pacing.BUSY_SECONDS
+    wait = pacing.wait_after_claim(me, wait, busy=busy, firing=me.firing)
+    return Claimed(dispatches, wait, me.firing, me.queues if polled else None, me.quiet)
 
 
 def _poll(me: SchedulerState, closed: Collection[str], *, deaf: bool) -> Steps[tuple[float, bool]]:

@@ -18,7 +18,7 @@ from rota.sched.model.attempts import Dispatch
 from rota.sched.model.backfill import GIVE_WAY
 from rota.sched.model.job import INHERITED_BY_HISTORY
 from rota.sched.model.planning import Beside, Due, TickPlan, replaced_by, takes_turns
-from rota.sched.model.states import is_admitted
+from rota.sched.model.states import follows_claim, is_admitted
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.postgres.fragments import (
     ALONE,
@@ -37,16 +37,18 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     tick,
 )
-from rota.sched.store.postgres.jobs.cancel import CANCEL_RUNS
+from rota.sched.store.postgres.jobs.admission import admit
+from rota.sched.store.postgres.jobs.changes import CANCEL_RUNS
 from rota.sched.store.postgres.jobs.claim import DISPATCH, expires
 from rota.sched.store.postgres.jobs.pacing import POLL_SECONDS
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Fired
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from datetime import datetime
 
+    from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.postgres.jobs.lanes import Lane, Walk
     from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
 
@@ -140,41 +142,46 @@ select {DISPATCH} from fired where state = 'waiting'
 """
 
 
-class FireSchedules(Shared):
-    """Claims of schedules, and starts of held runs."""
+# Only schedulers publish. They give a run its dispatch number at `ready_at`, if its limits have room then.
+READY = f"""
+update rota.run r set state = 'waiting', ready_at = x.at, scheduler = null, claimed_at = greatest(r.claimed_at, x.at)
+from unnest(%(ticks)s::timestamptz[], %(ats)s::timestamptz[]) x(tick, at)
+where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_claim)}
+"""
 
-    @transaction(pinned=True, generic=True)
-    def fire(self, member: int, limit: int) -> Steps[Fired]:
-        """Starts held runs whose limits have room, and advances up to `limit` due schedules.
 
-        Raises Superseded if the member is not live. If the response is lost, the scheduler must join under a new id, as for
-        `claim`.
-        """
-        me = self.scheduler(member)
-        regating = me.any_held and (yield from catch_up(self))
-        admitted = (yield from self.admit(me, limit)) if me.any_held else []
-        if regating:
-            me.any_held, me.turn_at, me.poll_at = True, 0.0, 0.0
-        if not me.advancing:
-            return Fired(sorted(admitted), [], 0, 0)
-        walk = me.schedules.walk()
-        plan, due = yield from _due(me, walk, limit)
-        cancelled, fired = 0, []
-        if due is not None:
-            cancelled = yield from cancel_replaced(plan)
-            fired = yield Query(ADVANCE, {"member": member, **arrays(plan)})
-            if len(fired) < len(plan.fired):
-                published = {job_id for _, job_id, *_ in fired}
-                yield Query(POSTPONE, {"ids": sorted({each.job_id for each in plan.fired} - published)})
-        # Update the state last: after a deadlock, everything above runs again.
-        me.schedules.walked(walk, due or [], plan.now, limit, limit)
-        me.any_free, me.poll_at = False, 0.0
-        if len(fired) < len(plan.fired):  # the held ticks may have their turn at once
-            me.any_held, me.turn_at = True, 0.0
-        if due is None and me.fire_at <= time.monotonic():  # other sessions have locked all due rows
-            me.poll_at = me.fire_at = time.monotonic() + POLL_SECONDS
-        dispatches = [*admitted, *(Dispatch(*row) for row in fired)]
-        return Fired(sorted(dispatches), plan.broken, len(plan.skipped), cancelled)
+@transaction(pinned=True, generic=True)
+def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
+    """Starts held runs whose limits have room, and advances up to `limit` due schedules.
+
+    Raises Superseded if the member is not live. If the response is lost, the scheduler must join under a new id, as for
+    `claim`.
+    """
+    me = store.scheduler(member)
+    regating = me.any_held and (yield from catch_up(store))
+    admitted = (yield from admit(store, me, limit)) if me.any_held else []
+    if regating:
+        me.any_held, me.turn_at, me.poll_at = True, 0.0, 0.0
+    if not me.advancing:
+        return Fired(sorted(admitted), [], 0, 0)
+    walk = me.schedules.walk()
+    plan, due = yield from _due(me, walk, limit)
+    cancelled, fired = 0, []
+    if due is not None:
+        cancelled = yield from _cancel_replaced(plan)
+        fired = yield Query(ADVANCE, {"member": member, **_arrays(plan)})
+        if len(fired) < len(plan.fired):
+            published = {job_id for _, job_id, *_ in fired}
+            yield Query(POSTPONE, {"ids": sorted({each.job_id for each in plan.fired} - published)})
+    # Update the state last: after a deadlock, everything above runs again.
+    me.schedules.walked(walk, due or [], plan.now, limit, limit)
+    me.any_free, me.poll_at = False, 0.0
+    if len(fired) < len(plan.fired):  # the held ticks may have their turn at once
+        me.any_held, me.turn_at = True, 0.0
+    if due is None and me.fire_at <= time.monotonic():  # other sessions have locked all due rows
+        me.poll_at = me.fire_at = time.monotonic() + POLL_SECONDS
+    dispatches = [*admitted, *(Dispatch(*row) for row in fired)]
+    return Fired(sorted(dispatches), plan.broken, len(plan.skipped), cancelled)
 
 
 def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, list[tuple[Lane, datetime]] | None]]:
@@ -207,7 +214,7 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     return plan, [((0, queue), due_at) for queue, due_at, held, *_ in rows if not held] if rows else None
 
 
-def cancel_replaced(plan: TickPlan) -> Steps[int]:
+def _cancel_replaced(plan: TickPlan) -> Steps[int]:
     """Cancels live runs of jobs with overlap=cancel_other, as a user would, except backfilled ones. Running handlers get a stop request.
 
     Returns the number of runs that ended.
@@ -221,7 +228,7 @@ def cancel_replaced(plan: TickPlan) -> Steps[int]:
     return ended
 
 
-def arrays(plan: TickPlan) -> dict[str, list[Any]]:
+def _arrays(plan: TickPlan) -> dict[str, list[Any]]:
     """The parameters of ADVANCE, sorted by key so that concurrent claims lock rows in the same order."""
     params: dict[str, list[Any]] = {"over_ids": plan.over, "held_ids": plan.held}
     for names, rows in (
@@ -233,3 +240,10 @@ def arrays(plan: TickPlan) -> dict[str, list[Any]]:
         values = list(zip(*sorted(rows, key=itemgetter(0, 1)), strict=True))
         params |= {name: list(values[n]) if rows else [] for n, name in enumerate(names.split())}
     return params
+
+
+def settle_ticks(job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
+    yield from _cancel_replaced(plan)
+    yield Query(ADVANCE, {"member": None, **_arrays(plan)})
+    if ready:
+        yield Query(READY, {"id": job_id, "ticks": list(ready), "ats": list(ready.values())})

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from psycopg.types.json import Jsonb
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
 from rota.sched.store.common.limits.declarations import announce_handlers
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -18,6 +17,7 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
     from rota.sched.base.errors import NotFound
+    from rota.sched.store.postgres.jobs.base import Base
 
 ANNOUNCE = """
 insert into rota.handler (name, app, queue, args_schema, options, declarations, seen_at)
@@ -45,75 +45,72 @@ order by h.seen_at desc, h.app
 """
 
 
-class Handlers(Shared):
-    """Announced handlers and queues."""
+@transaction()
+def announce(store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
+    """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
+    return (yield from _announce(store, handlers, queues, None))
 
-    reacts_to_deaths = True
 
-    @transaction()
-    def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
-        """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
-        return (yield from self._announce(handlers, queues, None))
+@transaction()
+def declare(
+    store: Base, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+) -> Steps[list[Clash]]:
+    return (yield from _announce(store, handlers, queues, [] if member is None else [member]))
 
-    @transaction()
-    def declare(self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
-        """Like `announce`, but the limits count while this worker is live. `member` is None before it has joined."""
-        return (yield from self._announce(handlers, queues, [] if member is None else [member]))
 
-    def _announce(
-        self, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
-    ) -> Steps[list[Clash]]:
-        yield from announce_handlers(self, handlers, members, lambda rows: self._write_handlers(rows, queues))
-        names = {h.name for h in handlers}
-        return [clash for clash in (yield from current_clashes()) if clash.handler in names]
+def _announce(
+    store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
+) -> Steps[list[Clash]]:
+    yield from announce_handlers(store, handlers, members, lambda rows: _write_handlers(rows, queues))
+    names = {h.name for h in handlers}
+    return [clash for clash in (yield from current_clashes()) if clash.handler in names]
 
-    @staticmethod
-    def _write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
-        handlers = sorted(handlers, key=lambda h: (h.name, h.app))
-        yield Query(
-            "insert into rota.queue (name) select x from unnest(%s::text[]) x order by x on conflict do nothing",
-            [sorted({*queues, *(h.queue for h in handlers)})],
-        )
-        yield Query(
-            ANNOUNCE,
-            [
-                [h.name for h in handlers],
-                [h.app for h in handlers],
-                [h.queue for h in handlers],
-                [Jsonb(dict(h.schema)) for h in handlers],
-                [Jsonb(dict(h.options)) for h in handlers],
-                [Jsonb(h.declarations) for h in handlers],
-            ],
-        )
-        yield Query(SERVE, [list(queues), sorted({h.app for h in handlers})])
 
-    @staticmethod
-    def announced(names: Sequence[str] | None) -> Steps[list[Announced]]:
-        return (yield from _announced(names))
+def _write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
+    handlers = sorted(handlers, key=lambda h: (h.name, h.app))
+    yield Query(
+        "insert into rota.queue (name) select x from unnest(%s::text[]) x order by x on conflict do nothing",
+        [sorted({*queues, *(h.queue for h in handlers)})],
+    )
+    yield Query(
+        ANNOUNCE,
+        [
+            [h.name for h in handlers],
+            [h.app for h in handlers],
+            [h.queue for h in handlers],
+            [Jsonb(dict(h.schema)) for h in handlers],
+            [Jsonb(dict(h.options)) for h in handlers],
+            [Jsonb(h.declarations) for h in handlers],
+        ],
+    )
+    yield Query(SERVE, [list(queues), sorted({h.app for h in handlers})])
 
-    @staticmethod
-    def write_declarations_of(row: Announced) -> Steps[None]:
-        yield Query(
-            "update rota.handler set options = %s, declarations = %s where name = %s and app = %s",
-            [Jsonb(dict(row.options)), Jsonb(row.declarations), row.name, row.app],
-        )
 
-    @staticmethod
-    def live_workers() -> Steps[list[int]]:
-        return [
-            member for (member,) in (yield Query("select id from rota.member where state = 'live' and kind = 'worker'"))
-        ]
+def announced(names: Sequence[str] | None) -> Steps[list[Announced]]:
+    return (yield from _announced(names))
 
-    @staticmethod
-    def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
-        wanted = None if names is None else [split_handler(name)[1] for name in names]
-        return latest((yield from _announced(wanted)), names)
 
-    @staticmethod
-    def no_such_queue(name: str) -> Steps[NotFound]:
-        """The error for an unknown queue. It suggests similar names."""
-        known = yield Query("select distinct queue from rota.served order by 1 limit 1000")
-        return unknown("queue", name, [each for (each,) in known])
+def write_declarations_of(row: Announced) -> Steps[None]:
+    yield Query(
+        "update rota.handler set options = %s, declarations = %s where name = %s and app = %s",
+        [Jsonb(dict(row.options)), Jsonb(row.declarations), row.name, row.app],
+    )
+
+
+def live_workers() -> Steps[list[int]]:
+    return [
+        member for (member,) in (yield Query("select id from rota.member where state = 'live' and kind = 'worker'"))
+    ]
+
+
+def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
+    wanted = None if names is None else [split_handler(name)[1] for name in names]
+    return latest((yield from _announced(wanted)), names)
+
+
+def no_such_queue(name: str) -> Steps[NotFound]:
+    known = yield Query("select distinct queue from rota.served order by 1 limit 1000")
+    return unknown("queue", name, [each for (each,) in known])
 
 
 def current_clashes() -> Steps[list[Clash]]:

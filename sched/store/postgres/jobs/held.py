@@ -59,27 +59,23 @@ from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for
 """
 
 
-class HeldRuns:
-    """Users' changes to held runs."""
+def lock_unpublished(job_id: str) -> Steps[list[str]]:
+    return [at for (at,) in (yield Query(LOCK_UNPUBLISHED, {"id": job_id}))]
 
-    @staticmethod
-    def lock_unpublished(job_id: str) -> Steps[list[str]]:
-        return [at for (at,) in (yield Query(LOCK_UNPUBLISHED, {"id": job_id}))]
 
-    @staticmethod
-    def unclaim(job_id: str, tick: str) -> Steps[None]:
-        yield Query(UNCLAIM, {"id": job_id, "tick": tick})
+def unclaim(job_id: str, tick: str) -> Steps[None]:
+    yield Query(UNCLAIM, {"id": job_id, "tick": tick})
 
-    @staticmethod
-    def write_held(job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
-        if runs:
-            yield Query(
-                WRITE_HELD, {"id": job_id, **{name: [getattr(run, name) for run in runs] for name in runs[0]._fields}}
-            )
 
-    @staticmethod
-    def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:
-        yield Query(INHERIT, {"id": job_id, "ticks": array(ticks)})
+def write_held(job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
+    if runs:
+        yield Query(
+            WRITE_HELD, {"id": job_id, **{name: [getattr(run, name) for run in runs] for name in runs[0]._fields}}
+        )
+
+
+def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:
+    yield Query(INHERIT, {"id": job_id, "ticks": array(ticks)})
 
 
 def unless_paused(admitted: Sequence[Dispatch]) -> Steps[list[Dispatch]]:

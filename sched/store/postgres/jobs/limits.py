@@ -102,62 +102,60 @@ where {_OUTDATED}
 """
 
 
-class Limits:
-    """The limits in the store."""
+def clock() -> Steps[datetime]:
+    rows: list[tuple[datetime]] = yield Query("select clock_timestamp()")
+    return rows[0][0]
 
-    @staticmethod
-    def clock() -> Steps[datetime]:
-        rows: list[tuple[datetime]] = yield Query("select clock_timestamp()")
-        return rows[0][0]
 
-    @staticmethod
-    def lock_turns() -> Steps[datetime]:
-        rows: list[tuple[datetime]] = yield Query(LOCK)
-        return rows[0][0]
+def lock_turns() -> Steps[datetime]:
+    rows: list[tuple[datetime]] = yield Query(LOCK)
+    return rows[0][0]
 
-    @staticmethod
-    def known_limits() -> Steps[dict[str, StoredLimit]]:
-        return {name: StoredLimit(name, *rest) for name, *rest in (yield Query(LIMITS))}
 
-    @staticmethod
-    def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
-        rows = (yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])) if names else []
-        return {name: StoredLimit(name, *rest) for name, *rest in rows}
+def known_limits() -> Steps[dict[str, StoredLimit]]:
+    return {name: StoredLimit(name, *rest) for name, *rest in (yield Query(LIMITS))}
 
-    @staticmethod
-    def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
-        for name, limit in sorted(limits.items()):
-            rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, limit.state))
-            yield Query(WRITE, [name, list(limit.handlers), limit.key, *rules])
-        if useless := [name for name, limit in limits.items() if limit.useless]:
-            yield Query("delete from rota.limits where name = any(%s)", [useless])
 
-    @staticmethod
-    def withdraw(name: str | None) -> Steps[None]:
-        yield Query(CLAIMS)
-        yield Query(WITHDRAW, {"name": name})
+def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
+    rows = (yield Query(f"{LIMITS} where name = any(%s::text[])", [list(names)])) if names else []
+    return {name: StoredLimit(name, *rest) for name, *rest in rows}
 
-    @staticmethod
-    def regating() -> Steps[Progress | None]:
-        rows = yield Query(REGATING)
-        return Progress(*rows[0]) if rows else None
 
-    @staticmethod
-    def note_regating(progress: Progress | None) -> Steps[None]:
-        if not (yield Query(REGATING)):
-            yield Query(f"notify {WAKE_CHANNEL}")
-        if progress is None:
-            yield Query("delete from rota.regating")
-        else:
-            yield Query(NOTE_REGATING, [*(progress.after or (None, None)), progress.again])
+def write_limits(limits: Mapping[str, StoredLimit]) -> Steps[None]:
+    for name, limit in sorted(limits.items()):
+        rules = (Jsonb(dict(each)) for each in (limit.code, limit.own, limit.state))
+        yield Query(WRITE, [name, list(limit.handlers), limit.key, *rules])
+    if useless := [name for name, limit in limits.items() if limit.useless]:
+        yield Query("delete from rota.limits where name = any(%s)", [useless])
 
-    def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:
-        job_id, at = after or _FIRST
-        ((last, renewed, outdated),) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
-        if renewed:
-            yield Query(f"notify {WAKE_CHANNEL}")
-        return Progress(last, renewed < outdated)
 
-    def outdated(self, take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
-        rows = yield Query(OUTDATED, {"groups": [group.limits for group in take], "numbers": list(take.values())})
-        return {limits for (limits,) in rows}
+def withdraw(name: str | None) -> Steps[None]:
+    yield Query(CLAIMS)
+    yield Query(WITHDRAW, {"name": name})
+
+
+def regating() -> Steps[Progress | None]:
+    rows = yield Query(REGATING)
+    return Progress(*rows[0]) if rows else None
+
+
+def note_regating(progress: Progress | None) -> Steps[None]:
+    if not (yield Query(REGATING)):
+        yield Query(f"notify {WAKE_CHANNEL}")
+    if progress is None:
+        yield Query("delete from rota.regating")
+    else:
+        yield Query(NOTE_REGATING, [*(progress.after or (None, None)), progress.again])
+
+
+def regate(after: Sequence[str] | None, most: int) -> Steps[Progress]:
+    job_id, at = after or _FIRST
+    ((last, renewed, outdated),) = yield Query(REGATE, {"id": job_id, "tick": at, "most": most})
+    if renewed:
+        yield Query(f"notify {WAKE_CHANNEL}")
+    return Progress(last, renewed < outdated)
+
+
+def outdated(take: Mapping[HeldGroup, int]) -> Steps[set[str]]:
+    rows = yield Query(OUTDATED, {"groups": [group.limits for group in take], "numbers": list(take.values())})
+    return {limits for (limits,) in rows}

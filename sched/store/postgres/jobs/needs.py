@@ -1,4 +1,4 @@
-"""Statements for jobs that wait for jobs (`sched/store/common/submit_needs.py` and `waiters.py`)."""
+"""Statements for jobs that wait for jobs (`sched/store/common/needs`)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from rota.sched.store.transaction import Query, Steps
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rota.sched.store.common.waiters import Place
+    from rota.sched.store.common.needs.waiters import Place
 
 _AT_ONCE = 10_000
 """The most edges or ids in one statement."""
@@ -231,98 +231,92 @@ def _place(after: Place) -> dict[str, Any]:
     return dict(zip(("waiter", "place", "member"), after, strict=True))
 
 
-class Edges:
-    """The table `need`."""
+def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
+    return _ids(WITH_EDGES, waiters)
 
-    keeps_needs = True
 
-    @staticmethod
-    def with_edges(waiters: Sequence[str]) -> Steps[set[str]]:
-        return _ids(WITH_EDGES, waiters)
+def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
+    return dict((yield from _by_ids(UNFIT, ids)))
 
-    @staticmethod
-    def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
-        return dict((yield from _by_ids(UNFIT, ids)))
 
-    @staticmethod
-    def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
-        return [Edge(*row) for row in (yield from _by_ids(EDGES_TO, members))]
+def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
+    return [Edge(*row) for row in (yield from _by_ids(EDGES_TO, members))]
 
-    @staticmethod
-    def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
-        return _ids(CANCELLED, ids)
 
-    @staticmethod
-    def lock_edges() -> Steps[None]:
-        yield Query(f"select pg_advisory_xact_lock({int.from_bytes(b'rotaneed')})")
+def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
+    return _ids(CANCELLED, ids)
 
-    @staticmethod
-    def add_edges(edges: Sequence[Edge]) -> Steps[None]:
-        for n in range(0, len(edges), _AT_ONCE):
-            yield Query(ADD, [array(column) for column in zip(*edges[n : n + _AT_ONCE], strict=True)])
-        if ids := list({edge.waiter for edge in edges}):
-            yield Query(TELL, [quoted(" ".join(ids[n : n + _IN_A_NOTE]) for n in range(0, len(ids), _IN_A_NOTE))])
 
-    @staticmethod
-    def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
-        return list((yield from _ids(WAITING_FOR, members)))
+def lock_edges() -> Steps[None]:
+    yield Query(f"select pg_advisory_xact_lock({int.from_bytes(b'rotaneed')})")
 
-    @staticmethod
-    def first_open(waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
-        return [OpenEdge(*row) for row in (yield from _by_ids(FIRST_OPEN, waiters, each=each))]
 
-    @staticmethod
-    def open_after(after: Place | None, most: int) -> Steps[list[OpenEdge]]:
-        query = Query(OPEN_AFTER, {**_place(after), "most": most}) if after else Query(LAST_OPEN, {"most": most})
-        return [OpenEdge(*row) for row in (yield query)]
+def add_edges(edges: Sequence[Edge]) -> Steps[None]:
+    for n in range(0, len(edges), _AT_ONCE):
+        yield Query(ADD, [array(column) for column in zip(*edges[n : n + _AT_ONCE], strict=True)])
+    if ids := list({edge.waiter for edge in edges}):
+        yield Query(TELL, [quoted(" ".join(ids[n : n + _IN_A_NOTE]) for n in range(0, len(ids), _IN_A_NOTE))])
 
-    @staticmethod
-    def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
-        return {job_id: bool(mine) for job_id, mine, waits in (yield from _by_ids(LOCK, ids)) if mine or not waits}
 
-    @staticmethod
-    def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
-        if not edges:
-            return 0, []
-        rows = yield Query(NOTE, [array(column) for column in zip(*sorted(edge[:3] for edge in edges), strict=True)])
-        return _noted(rows)
+def waiting_for(members: Sequence[str]) -> Steps[list[str]]:
+    return list((yield from _ids(WAITING_FOR, members)))
 
-    @staticmethod
-    def note_first(waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
-        return _noted((yield Query(NOTE_FIRST, [waiter, most])))
 
-    @staticmethod
-    def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
-        return _ids(STILL_OPEN, waiters)
+def first_open(waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+    return [OpenEdge(*row) for row in (yield from _by_ids(FIRST_OPEN, waiters, each=each))]
 
-    @staticmethod
-    def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
-        return _ids(REOPEN, waiters)
 
-    @staticmethod
-    def release(waiters: Sequence[str]) -> Steps[None]:
-        yield from _by_ids(RELEASE, waiters)
+def open_after(after: Place | None, most: int) -> Steps[list[OpenEdge]]:
+    query = Query(OPEN_AFTER, {**_place(after), "most": most}) if after else Query(LAST_OPEN, {"most": most})
+    return [OpenEdge(*row) for row in (yield query)]
 
-    @staticmethod
-    def give_up(reasons: Mapping[str, str]) -> Steps[None]:
-        yield Query(GIVE_UP, [text_array(reasons), quoted(reasons.values())])
 
-    @staticmethod
-    def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
-        return (yield Query(MEMBERS, {**_place(after), "most": most, "results": results}))
+def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
+    return {job_id: bool(mine) for job_id, mine, waits in (yield from _by_ids(LOCK, ids)) if mine or not waits}
 
-    @staticmethod
-    def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
-        return {state: (n, ids) for state, n, ids in (yield Query(STATES, {"waiter": waiter, "named": named}))}
 
-    @staticmethod
-    def unchecked(seconds: float, most: int) -> Steps[list[str]]:
-        return [job_id for (job_id,) in (yield Query(UNCHECKED, [seconds, most]))]
+def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
+    if not edges:
+        return 0, []
+    rows = yield Query(NOTE, [array(column) for column in zip(*sorted(edge[:3] for edge in edges), strict=True)])
+    return _noted(rows)
 
-    @staticmethod
-    def checked(waiters: Sequence[str]) -> Steps[None]:
-        yield from _by_ids(CHECKED, waiters)
 
-    @staticmethod
-    def drop_edges(waiters: Sequence[str], most: int) -> Steps[None]:
-        yield from _by_ids(DROP, waiters, most=most)
+def note_first(waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
+    return _noted((yield Query(NOTE_FIRST, [waiter, most])))
+
+
+def still_open(waiters: Sequence[str]) -> Steps[set[str]]:
+    return _ids(STILL_OPEN, waiters)
+
+
+def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
+    return _ids(REOPEN, waiters)
+
+
+def release(waiters: Sequence[str]) -> Steps[None]:
+    yield from _by_ids(RELEASE, waiters)
+
+
+def give_up(reasons: Mapping[str, str]) -> Steps[None]:
+    yield Query(GIVE_UP, [text_array(reasons), quoted(reasons.values())])
+
+
+def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
+    return (yield Query(MEMBERS, {**_place(after), "most": most, "results": results}))
+
+
+def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+    return {state: (n, ids) for state, n, ids in (yield Query(STATES, {"waiter": waiter, "named": named}))}
+
+
+def unchecked(seconds: float, most: int) -> Steps[list[str]]:
+    return [job_id for (job_id,) in (yield Query(UNCHECKED, [seconds, most]))]
+
+
+def checked(waiters: Sequence[str]) -> Steps[None]:
+    yield from _by_ids(CHECKED, waiters)
+
+
+def drop_edges(waiters: Sequence[str], most: int) -> Steps[None]:
+    yield from _by_ids(DROP, waiters, most=most)

@@ -15,13 +15,13 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, NEEDS_NOTE, SLOT_NOTE, WAKE_CHANNEL
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rota.sched.store.postgres.connections.waits import AsyncConnection
+    from rota.sched.store.postgres.jobs.base import Base
 
 log = logging.getLogger(__name__)
 
@@ -29,55 +29,53 @@ AGAIN_SECONDS = 1.0
 """The pause before a new connection."""
 
 
-class Listening(Shared):
-    """Notifications, on a separate connection."""
+async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+    """Listens for notifications until the task is cancelled. Returns at once if they cannot arrive.
 
-    async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
-        """Listens for notifications until the task is cancelled. Returns at once if they cannot arrive.
+    Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
+    running runs should stop.
+    """
+    link = store.async_link("listen")
+    while True:
+        try:
+            connection = await link.connection()
+            if link.pooled:
+                log.info("the store is behind a pooler, so schedulers poll for due jobs once a second")
+                return
+            connection.deadline = time.monotonic() + PATIENCE
+            await connection.execute(f"listen {WAKE_CHANNEL}")
+            store.listening = True
+            _hear(store, "0", wake, cancelled)  # earlier notifications were missed
+            await _notifications(connection, lambda note: _hear(store, note, wake, cancelled))
+        except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
+            log.warning(
+                "lost the notifications of the store: %s; schedulers poll for due jobs once a second until they are back",
+                error,
+            )
+        finally:
+            store.listening = False
+            await link.close()
+        await asyncio.sleep(AGAIN_SECONDS)
 
-        Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
-        running runs should stop.
-        """
-        link = self.async_link("listen")
-        while True:
-            try:
-                connection = await link.connection()
-                if link.pooled:
-                    log.info("the store is behind a pooler, so schedulers poll for due jobs once a second")
-                    return
-                connection.deadline = time.monotonic() + PATIENCE
-                await connection.execute(f"listen {WAKE_CHANNEL}")
-                self.listening = True
-                self._hear("0", wake, cancelled)  # earlier notifications were missed
-                await _notifications(connection, lambda note: self._hear(note, wake, cancelled))
-            except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
-                log.warning(
-                    "lost the notifications of the store: %s; schedulers poll for due jobs once a second until they are back",
-                    error,
-                )
-            finally:
-                self.listening = False
-                await link.close()
-            await asyncio.sleep(AGAIN_SECONDS)
 
-    def _hear(self, note: str, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
-        if note.startswith(CANCEL_NOTE):
-            cancelled(note.removeprefix(CANCEL_NOTE))
-            return
-        if note.startswith(NEEDS_NOTE):
-            self.on_waiters(re.findall("[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", note))
-            return
-        if note == SLOT_NOTE:
-            for scheduler in self.schedulers.values():
-                if scheduler.leads or scheduler.quiet:
-                    scheduler.turn_at = scheduler.quiet_at = 0.0
-                    wake()
-            return
-        for scheduler in self.schedulers.values():
-            scheduler.poll_at = scheduler.turn_at = scheduler.quiet_at = 0.0
-            if note.isdecimal():
-                scheduler.lower(datetime.fromtimestamp(int(note), UTC))
-        wake()
+def _hear(store: Base, note: str, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+    if note.startswith(CANCEL_NOTE):
+        cancelled(note.removeprefix(CANCEL_NOTE))
+        return
+    if note.startswith(NEEDS_NOTE):
+        store.on_waiters(re.findall("[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", note))
+        return
+    if note == SLOT_NOTE:
+        for scheduler in store.schedulers.values():
+            if scheduler.leads or scheduler.quiet:
+                scheduler.turn_at = scheduler.quiet_at = 0.0
+                wake()
+        return
+    for scheduler in store.schedulers.values():
+        scheduler.poll_at = scheduler.turn_at = scheduler.quiet_at = 0.0
+        if note.isdecimal():
+            scheduler.lower(datetime.fromtimestamp(int(note), UTC))
+    wake()
 
 
 async def _notifications(connection: AsyncConnection, hear: Callable[[str], None]) -> None:

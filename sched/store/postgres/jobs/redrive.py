@@ -7,14 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.storable import for_jsonb
-from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.job import INHERITED
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.postgres.filters import conditions, mentions, parameters
 from rota.sched.store.postgres.fragments import HAS_CAUSE, IS_SPOILED, JOB_TO_RUN, PAST, WAKE_CHANNEL, columns, tick
 from rota.sched.store.postgres.jobs.access import may, rights_of
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -22,6 +20,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
+    from rota.sched.store.postgres.jobs.base import Base
 
 _ORDER = "died_at, job_id, scheduled_for"
 _QUEUES = "(select name from rota.queue where %(queue)s::text is null or name = %(queue)s) q"
@@ -104,50 +103,46 @@ select coalesce(
 """
 
 
-class DeadRuns(Shared):
-    """Redrive and discard. Each method takes one batch."""
+@transaction(pinned=True)
+def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
+    """Turns dead runs into runs that schedulers dispatch. Attempts and losses restart at 0. Errors are kept."""
+    spacing = 1 / how.per_second if how.per_second else 0.0
+    values = {
+        "by": how.by,
+        "args": how.args and for_jsonb(how.args),
+        "spacing": spacing,
+        "ready_from": which.ready_from,
+    }
+    return (yield from dead.redrive(store, which, how, partial(_write, REDRIVE, values)))
 
-    dead_filters = frozenset(RUN_FILTERS)
 
-    @transaction(pinned=True)
-    def redrive(self, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
-        """Turns dead runs into runs that schedulers dispatch. Attempts and losses restart at 0. Errors are kept."""
-        spacing = 1 / how.per_second if how.per_second else 0.0
-        values = {
-            "by": how.by,
-            "args": how.args and for_jsonb(how.args),
-            "spacing": spacing,
-            "ready_from": which.ready_from,
-        }
-        return (yield from dead.redrive(self, which, how, partial(_write, REDRIVE, values)))
+@transaction(pinned=True)
+def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
+    """Moves dead runs to history, even if their tick is alive again. History keeps `why` and the cause of death."""
+    return (yield from dead.discard(store, which, partial(_write, DISCARD, {"why": why})))
 
-    @transaction(pinned=True)
-    def discard(self, which: DeadFilter, why: str) -> Steps[DeadResult]:
-        """Moves dead runs to history, even if their tick is alive again. History keeps `why` and the cause of death."""
-        return (yield from dead.discard(self, which, partial(_write, DISCARD, {"why": why})))
 
-    @staticmethod
-    def count_dead(which: DeadFilter) -> Steps[tuple[datetime, int]]:
-        count = f"select clock_timestamp(), count(*)::int from {_QUEUES} join rota.dead d on {_matches(which)}"
-        ((now, total),) = yield Query(count, _params(which))
-        return now, total
+def count_dead(which: DeadFilter) -> Steps[tuple[datetime, int]]:
+    count = f"select clock_timestamp(), count(*)::int from {_QUEUES} join rota.dead d on {_matches(which)}"
+    ((now, total),) = yield Query(count, _params(which))
+    return now, total
 
-    @staticmethod
-    def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
-        return [DeadRow(*row) for row in (yield Query(_select_next(which), _params(which)))]
 
-    @staticmethod
-    def named_dead(keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
-        return [DeadRow(*row) for row in (yield Query(SELECT_NAMED, _params(which) | _keys(keys)))]
+def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
+    return [DeadRow(*row) for row in (yield Query(_select_next(which), _params(which)))]
 
-    @staticmethod
-    def place_of(key: RunKey) -> Steps[str | None]:
-        ((found,),) = yield Query(WHERE_IT_IS, key._asdict())
-        return None if found is None else str(found)
 
-    @staticmethod
-    def has_queue(name: str) -> Steps[bool]:
-        return bool((yield Query("select 1 from rota.queue where name = %s", [name])))
+def named_dead(keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
+    return [DeadRow(*row) for row in (yield Query(SELECT_NAMED, _params(which) | _keys(keys)))]
+
+
+def place_of(key: RunKey) -> Steps[str | None]:
+    ((found,),) = yield Query(WHERE_IT_IS, key._asdict())
+    return None if found is None else str(found)
+
+
+def has_queue(name: str) -> Steps[bool]:
+    return bool((yield Query("select 1 from rota.queue where name = %s", [name])))
 
 
 def _write(sql: str, values: dict[str, Any], keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:

@@ -32,7 +32,6 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -40,6 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rota.sched.base.errors import Refused
+    from rota.sched.store.postgres.jobs.base import Base
 
 _PLAIN = {"id": "uuid", **INHERITED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
@@ -180,31 +180,6 @@ left join rota.key k on k.scope = i.scope and k.key = i.key
 left join rota.job j on j.name = i.name
 """
 
-_OF_KEY = "where scope = %s and key = %s"
-LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > 'epoch' for update"
-FREE_KEY = f"update rota.key set until = 'epoch' {_OF_KEY}"
-IS_THERE = """
-select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s)
-  or exists (select from rota.dead where job_id = %(id)s)
-"""
-NOTE_REPLACED = """
-insert into rota.replaced_job (job_id, replacement) values (%s, %s) on conflict (job_id) do update set replacement = excluded.replacement
-"""
-NOTE_RUNNER = """
-insert into rota.key_runner (scope, key, job_id) values (%s, %s, %s) on conflict (scope, key) do update set job_id = excluded.job_id
-"""
-RUNNER = f"select job_id::text from rota.key_runner {_OF_KEY}"
-HAS_FUTURE = """
-select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s),
-  current_setting('transaction_isolation') <> 'read committed'
-    and has_table_privilege('rota.job', 'update') and has_table_privilege('rota.run', 'update')
-"""
-# In the old snapshot of a caller's transaction, a job that has ended seems alive. This raises a serialization failure then. It needs
-# the grants of a worker.
-STILL_ALIVE = """
-select (select count(*) from (select from rota.job where id = %(id)s for key share) j),
-  (select count(*) from (select from rota.run where job_id = %(id)s for key share) r)
-"""
 
 # If a submit is repeated after its first try succeeded, a scheduler may have claimed the job in between. This deletes the
 # second copy.
@@ -216,110 +191,73 @@ where j.id = x.id and j.schedule is null and (
 """
 
 
-class Submits(Shared):
-    """Stores new jobs."""
+def submit(
+    store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+) -> Transaction[list[JobRef | Refused]]:
+    """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored.
 
-    def submit(
-        self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
-    ) -> Transaction[list[JobRef | Refused]]:
-        """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored.
+    Set `repeated` if an earlier try with the same ids has an unknown outcome. Jobs that were claimed since are not stored
+    again. Set `own_transaction` to False if the caller commits later. The submit then always wakes a scheduler, and reports
+    the due time from which to read.
+    """
+    # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
+    alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
+    single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
+    steps = partial(_submit, store, jobs, repeated=repeated, always_wake=not own_transaction)
+    return Transaction("submit", steps, pinned=True, single=single)
 
-        Set `repeated` if an earlier try with the same ids has an unknown outcome. Jobs that were claimed since are not stored
-        again. Set `own_transaction` to False if the caller commits later. The submit then always wakes a scheduler, and reports
-        the due time from which to read.
-        """
-        # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
-        alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
-        single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
-        steps = partial(self._submit, jobs, repeated=repeated, always_wake=not own_transaction)
-        return Transaction("submit", steps, pinned=True, single=single)
 
-    def _submit(self, jobs: Sequence[NewJob], *, repeated: bool, always_wake: bool) -> Steps[list[JobRef | Refused]]:
-        """Stores jobs in rounds. Nearly always, one round is enough.
+def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake: bool) -> Steps[list[JobRef | Refused]]:
+    """Stores jobs in rounds. Nearly always, one round is enough.
 
-        Another round is needed for jobs that repeat a key of the same batch, that use a new queue, or that conflict with a job
-        which has ended meanwhile. With `on_conflict`, it is also needed if another submit has just stored a job with this key.
-        """
-        answers: dict[str, JobRef | Refused] = {}
-        if _alike(jobs):
-            stored = yield from _store_alike(jobs, always_wake=always_wake)
-            if len(stored) == len(jobs) and not repeated:
-                return [JobRef(job.id, duplicate=False) for job in jobs]
-            answers = {job_id: JobRef(job_id, duplicate=False) for job_id in stored}
-        answers |= yield from self._refusals([job for job in jobs if job.submitter is not None])
-        now = None
-        if any(isinstance(job.when, Schedule) for job in jobs):
-            # Read the time as text: a borrowed connection may have a DateStyle that the driver cannot parse.
-            ((text,),) = yield Query(f"select {tick('clock_timestamp()')}")
-            now = datetime.fromisoformat(text)
-        new_queues: bool | None = False
-        while left := [job for job in jobs if job.id not in answers]:
-            once = {
-                (job.scope, job.key or job.id): job for job in reversed(left)
-            }  # a statement can insert a key only once
-            for key, job in sorted(each for each in once.items() if each[1].on_conflict != "refuse"):
-                taken = yield from take_over(self, job, repeated=repeated)
-                if isinstance(taken, JobRef):
-                    answers[job.id] = taken
-                    del once[key]
-                else:
-                    once[key] = taken
-            if once:
-                batch = list(reversed(once.values()))
-                answers |= yield from _store(batch, now, new_queues=new_queues, always_wake=always_wake)
-            if new_queues is False and len(answers) < len(jobs):
-                queues = {job.queue for job in jobs}
-                new_queues = None if always_wake and (yield from self._add_queues_apart(queues)) else True
-        if repeated:
-            yield Query(UNDO_REPEATED, {"ids": [job.id for job in jobs]})
-        return [answers[job.id] for job in jobs]
+    Another round is needed for jobs that repeat a key of the same batch, that use a new queue, or that conflict with a job
+    which has ended meanwhile. With `on_conflict`, it is also needed if another submit has just stored a job with this key.
+    """
+    answers: dict[str, JobRef | Refused] = {}
+    if _alike(jobs):
+        stored = yield from _store_alike(jobs, always_wake=always_wake)
+        if len(stored) == len(jobs) and not repeated:
+            return [JobRef(job.id, duplicate=False) for job in jobs]
+        answers = {job_id: JobRef(job_id, duplicate=False) for job_id in stored}
+    answers |= yield from _refusals(store, [job for job in jobs if job.submitter is not None])
+    now = None
+    if any(isinstance(job.when, Schedule) for job in jobs):
+        # Read the time as text: a borrowed connection may have a DateStyle that the driver cannot parse.
+        ((text,),) = yield Query(f"select {tick('clock_timestamp()')}")
+        now = datetime.fromisoformat(text)
+    new_queues: bool | None = False
+    while left := [job for job in jobs if job.id not in answers]:
+        once = {(job.scope, job.key or job.id): job for job in reversed(left)}  # a statement can insert a key only once
+        for key, job in sorted(each for each in once.items() if each[1].on_conflict != "refuse"):
+            taken = yield from take_over(store, job, repeated=repeated)
+            if isinstance(taken, JobRef):
+                answers[job.id] = taken
+                del once[key]
+            else:
+                once[key] = taken
+        if once:
+            batch = list(reversed(once.values()))
+            answers |= yield from _store(batch, now, new_queues=new_queues, always_wake=always_wake)
+        if new_queues is False and len(answers) < len(jobs):
+            queues = {job.queue for job in jobs}
+            new_queues = None if always_wake and (yield from add_queues_apart(store, queues)) else True
+    if repeated:
+        yield Query(UNDO_REPEATED, {"ids": [job.id for job in jobs]})
+    return [answers[job.id] for job in jobs]
 
-    def _add_queues_apart(self, queues: Iterable[str]) -> Steps[bool]:
-        """Returns whether all queues exist. A new row in the caller's transaction would hold up the workers of its queue."""
-        names = [name for (name,) in (yield Query(MISSING_QUEUES, [sorted(queues)]))]
-        return not names or bool(apart(self, _add_queues(names)))
 
-    def _refusals(self, jobs: Sequence[NewJob]) -> Steps[dict[str, JobRef | Refused]]:
-        """The jobs that AMQP users may not submit, by id, with the reason."""
-        if not jobs:
-            return {}
-        described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
-        return {jobs[n].id: refusal for n, refusal in (yield from self.unsubmittable(described)).items()}
+def add_queues_apart(store: Base, queues: Iterable[str]) -> Steps[bool]:
+    """Returns whether all queues exist. A new row in the caller's transaction would hold up the workers of its queue."""
+    names = [name for (name,) in (yield Query(MISSING_QUEUES, [sorted(queues)]))]
+    return not names or bool(apart(store, _add_queues(names)))
 
-    # The statements for `take_over`.
 
-    @staticmethod
-    def lock_key(job: NewJob) -> Steps[str | None]:
-        rows = yield Query(LOCK_KEY, [job.scope, job.key])
-        return rows[0][0] if rows else None
-
-    @staticmethod
-    def free_key(job: NewJob) -> Steps[None]:
-        yield Query(FREE_KEY, [job.scope, job.key])
-
-    @staticmethod
-    def has_future(job_id: str) -> Steps[bool]:
-        ((found, old_snapshot),) = yield Query(HAS_FUTURE, {"id": job_id})
-        if found and old_snapshot:
-            yield Query(STILL_ALIVE, {"id": job_id})
-        return bool(found)
-
-    @staticmethod
-    def is_there(job_id: str) -> Steps[bool]:
-        return bool((yield Query(IS_THERE, {"id": job_id}))[0][0])
-
-    @staticmethod
-    def note_replaced(job_id: str, replacement: str) -> Steps[None]:
-        yield Query(NOTE_REPLACED, [job_id, replacement])
-
-    @staticmethod
-    def note_runner(job: NewJob, runner: str) -> Steps[None]:
-        yield Query(NOTE_RUNNER, [job.scope, job.key, runner])
-
-    @staticmethod
-    def runner(job: NewJob) -> Steps[str | None]:
-        rows = yield Query(RUNNER, [job.scope, job.key])
-        return rows[0][0] if rows else None
+def _refusals(store: Base, jobs: Sequence[NewJob]) -> Steps[dict[str, JobRef | Refused]]:
+    """The jobs that AMQP users may not submit, by id, with the reason."""
+    if not jobs:
+        return {}
+    described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
+    return {jobs[n].id: refusal for n, refusal in (yield from store.unsubmittable(described)).items()}
 
 
 @transaction(single=True, again=True)

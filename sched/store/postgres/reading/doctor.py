@@ -10,7 +10,6 @@ from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_ch
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.reading.lists import past_days
-from rota.sched.store.postgres.reading.search_path import search_path_checks
 from rota.sched.store.postgres.upkeep.events import event_view
 from rota.sched.store.postgres.versions import LATEST, mismatch
 from rota.sched.store.status import late_days
@@ -18,6 +17,7 @@ from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import Check
 
 if TYPE_CHECKING:
+    from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.views import Row
 
 HOT = ("job", "run", "dead", "key", "member", "duty", "event")
@@ -117,22 +117,37 @@ order by 1
 """
 
 
-class Doctor:
-    """Checks for `rota doctor`."""
+OWN_TABLES = (
+    r"job|run|history(_\d{8}|_rest)?|dead|key|queue|limits|access|expected|handler|served|member|duty|store|migration|event|need"
+    "|run_checkpoint|run_progress|former_name|applied_schedule|replaced_job|key_runner|regating"
+)
+"""A pattern for the names of Rota's own tables."""
 
-    masked_url: str
+# This session, or else a role named rota that nobody has given a path of its own.
+_AFFECTED = """
+select quote_ident(current_database()), quote_ident(session_user) where (current_schemas(false))[1] = 'rota'
+union all
+select quote_ident(current_database()), 'rota' from pg_roles r
+where rolname = 'rota' and rolname <> current_user and rolcanlogin and not rolsuper and has_schema_privilege(r.oid, 'rota', 'usage')
+  and not exists (select from pg_db_role_setting s, unnest(s.setconfig) setting where starts_with(setting, 'search_path=')
+    and s.setrole in (0, r.oid) and s.setdatabase in (0, (select oid from pg_database where datname = current_database())))
+"""
 
-    @transaction()
-    def checkup(self, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
-        """Checks schema, history, publications, bloat, snapshots, ids, handler names and numbers."""
-        schema = yield from _schema(self.masked_url)
-        if schema.state == "failed":
-            return [schema]  # the other statements may not work with this schema
-        checks = [schema, *(yield from search_path_checks()), *(yield from _history())]
-        checks += [*(yield from _publications()), *(yield from _bloat())]
-        checks += [id_check(*row) for row in (yield Query(COUNTERS))]
-        checks += [event_check((yield from event_view())), *clash_checks((yield from current_clashes()))]
-        return [*checks, (yield from _numbers(seen, renumber=renumber))]
+_STRAYS = f"""select quote_ident(relname) from pg_class
+where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition and relname !~ '^({OWN_TABLES})$' order by 1"""
+
+
+@transaction()
+def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
+    """Checks schema, history, publications, bloat, snapshots, ids, handler names and numbers."""
+    schema = yield from _schema(store.masked_url)
+    if schema.state == "failed":
+        return [schema]  # the other statements may not work with this schema
+    checks = [schema, *(yield from search_path_checks()), *(yield from _history())]
+    checks += [*(yield from _publications()), *(yield from _bloat())]
+    checks += [id_check(*row) for row in (yield Query(COUNTERS))]
+    checks += [event_check((yield from event_view())), *clash_checks((yield from current_clashes()))]
+    return [*checks, (yield from _numbers(seen, renumber=renumber))]
 
 
 def _schema(url: str) -> Steps[Check]:
@@ -144,6 +159,24 @@ def _schema(url: str) -> Steps[Check]:
     if schema < LATEST:
         return Check("store", "warning", f"{text}, but version {__version__} has schema {LATEST}", "run `rota migrate`")
     return Check("store", "ok", text)
+
+
+def search_path_checks() -> Steps[list[Check]]:
+    """Warns if Rota's schema is in the way of the user's tables.
+
+    Postgres looks for a table first in the schema that has the name of the role, and creates new ones there. So for a role named `rota`,
+    `member` and `job` mean Rota's tables as soon as that schema exists.
+    """
+    if not (affected := (yield Query(_AFFECTED))):
+        return []
+    (database, role), strays = affected[0], [name for (name,) in (yield Query(_STRAYS))]
+    text = (
+        f"the search_path of role {role} begins with the schema rota, so Rota's tables, such as `member` and `job`, hide yours of "
+        "the same names, and your new tables land among them"
+    )
+    moves = [f"alter table rota.{name} set schema public" for name in strays]
+    statements = "; ".join([*moves, f"alter role {role} in database {database} set search_path = public"])
+    return [Check("search_path", "warning", text, f"run `{statements}`, and restart the programs that use this role")]
 
 
 def _history() -> Steps[list[Check]]:

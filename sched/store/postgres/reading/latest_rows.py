@@ -101,29 +101,28 @@ where k.scope = '' and k.job_id = any(%(ids)s::uuid[])
 """
 
 
-class Hints:
-    """The capability `ListHints`."""
+@transaction(reads=True)
+def tenants(kind: RowKind, most: int) -> Steps[list[str]]:
+    values: dict[str, object] = {"queue": None, "most": most}
+    if kind == "history":
+        values["since"] = (yield from searched_since(None)) or "-infinity"
+        rows = "rota.history where ended_at >= %(since)s"
+    else:
+        rows = latest(kind, Filter()) + (f" limit {JOBS}" if kind == "job" else "")
+    found = (
+        f"select distinct tenant from (select tenant from {rows}) x where tenant is not null order by 1 limit %(most)s"
+    )
+    return [tenant for (tenant,) in (yield Query(found, values))]
 
-    @transaction(reads=True)
-    def tenants(self, kind: RowKind, most: int) -> Steps[list[str]]:
-        values: dict[str, object] = {"queue": None, "most": most}
-        if kind == "history":
-            values["since"] = (yield from searched_since(None)) or "-infinity"
-            rows = "rota.history where ended_at >= %(since)s"
+
+def keys_of(ids: Sequence[str]) -> Steps[dict[str, str]]:
+    spans: list[list[float]] = []
+    for at in sorted(int(each[:13].replace("-", ""), 16) / 1000 + KEY_SECONDS for each in ids):
+        if spans and at - BEFORE <= spans[-1][1]:
+            spans[-1][1] = at + AFTER
         else:
-            rows = latest(kind, Filter()) + (f" limit {JOBS}" if kind == "job" else "")
-        found = f"select distinct tenant from (select tenant from {rows}) x where tenant is not null order by 1 limit %(most)s"
-        return [tenant for (tenant,) in (yield Query(found, values))]
-
-    @staticmethod
-    def keys_of(ids: Sequence[str]) -> Steps[dict[str, str]]:
-        spans: list[list[float]] = []
-        for at in sorted(int(each[:13].replace("-", ""), 16) / 1000 + KEY_SECONDS for each in ids):
-            if spans and at - BEFORE <= spans[-1][1]:
-                spans[-1][1] = at + AFTER
-            else:
-                spans.append([at - BEFORE, at + AFTER])
-        if not spans:
-            return {}
-        starts, ends = map(list, zip(*spans, strict=True))
-        return dict((yield Query(KEYS, {"starts": starts, "ends": ends, "each": READ // len(spans), "ids": list(ids)})))
+            spans.append([at - BEFORE, at + AFTER])
+    if not spans:
+        return {}
+    starts, ends = map(list, zip(*spans, strict=True))
+    return dict((yield Query(KEYS, {"starts": starts, "ends": ends, "each": READ // len(spans), "ids": list(ids)})))

@@ -18,7 +18,6 @@ from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, p
 from rota.sched.store.postgres.fragments import ALIVE, HELD, RESULT_MAY_COME, array, quoted, tick
 from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
 from rota.sched.store.status import StatusView, member_state, summary
@@ -27,6 +26,8 @@ from rota.sched.store.views import COLUMNS, Filter, Page, Row, RowKind, causes
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+
+    from rota.sched.store.postgres.jobs.base import Base
 
 
 COUNTED = 10_000
@@ -177,89 +178,88 @@ select to_regclass(%(table)s) is not null,
 """
 
 
-class Reading(Shared):
-    """Lists and the status. Nothing here writes."""
+@transaction()
+def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
+    """Lists rows of one kind. Raises NotFound for an unknown job or day."""
+    if kind == "day":
+        return Page((yield from past_days(sizes=True)))
+    if which.job is not None:
+        which = replace(which, job=(yield from find_job(store, which.job)))
+    if kind == "cause":
+        return Page((yield from _causes(which)))
+    if which.day is not None:
+        return (yield from _page(which.day, int(which.after or 0)))
+    if which.page is not None:
+        return (yield from _next_page(kind, which))
+    if not which.recent or which.job or which.jobs:
+        return Page((yield from _list(kind, which)))
+    return (yield from _recent(kind, which))
 
-    @transaction()
-    def find(self, kind: RowKind, which: Filter) -> Steps[Page]:
-        """Lists rows of one kind. Raises NotFound for an unknown job or day."""
-        if kind == "day":
-            return Page((yield from past_days(sizes=True)))
-        if which.job is not None:
-            which = replace(which, job=(yield from find_job(self, which.job)))
-        if kind == "cause":
-            return Page((yield from _causes(which)))
-        if which.day is not None:
-            return (yield from _page(which.day, int(which.after or 0)))
-        if which.page is not None:
-            return (yield from _next_page(kind, which))
-        if not which.recent or which.job or which.jobs:
-            return Page((yield from _list(kind, which)))
-        return (yield from _recent(kind, which))
 
-    @staticmethod
-    def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
-        return _list(kind, which)
+def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
+    return _list(kind, which)
 
-    @transaction()
-    def trends(self, part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
-        """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
-        ((now, _),) = yield Query(NOW)
-        unwanted = [each for each in ("handlers", "delays") if each != part]
-        rows = yield Query(TRENDS, {"unwanted": array(unwanted), "seconds": seconds})
-        return now, [found for (found,) in rows if found]
 
-    @transaction(pinned=True)
-    def status(self) -> Steps[StatusView]:
-        """The status summary. Ended runs, lags and the broker's queues come from the figures that members report.
+@transaction()
+def trends(part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
+    """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
+    ((now, _),) = yield Query(NOW)
+    unwanted = [each for each in ("handlers", "delays") if each != part]
+    rows = yield Query(TRENDS, {"unwanted": array(unwanted), "seconds": seconds})
+    return now, [found for (found,) in rows if found]
 
-        Live rows are read from the low watermarks of sweeps and schedulers on. So the status does not read deleted rows, even
-        if an old snapshot keeps them from being vacuumed.
-        """
-        ((now, keep),) = yield Query(NOW)
-        members = yield from _read(_MEMBER, MEMBERS)
-        for each in members:
-            each["state"] = member_state(each["state"], each["beat_s"], each["lease_s"])
-        live = {each["id"]: each["stats"] for each in members if each["state"] == "live"}
-        schedulers = [each["id"] for each in members if each["state"] == "live" and each["kind"] == "scheduler"]
-        owners = {part: member for member in schedulers for part in share(member, schedulers)}
-        for each in members:
-            each["partitions"] = sum(owner == each["id"] for owner in owners.values())
-        runs = {state: (n, oldest) for state, n, oldest in (yield Query(STATUS_RUNS))}
-        held = yield from _count("run", f"ready_at = {HELD}")
-        runs["held"] = held.n, None
-        queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
-        deaths = [death for queue in queues if (death := queue.pop("last_death"))]
-        walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
-        going = [queue["name"] for queue in queues if not queue["paused"]]
-        due_s: dict[str, float] = dict((yield Query(STATUS_OLDEST, walk.lanes(going))))
-        jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues])
-        dead = yield from _count("dead")
-        days = yield from past_days()
-        clashes = yield from current_clashes()
-        return summary(
-            now=now,
-            members=members,
-            partitions={"owned": len(owners), "unowned": PARTITIONS - len(owners)},
-            jobs={**jobs, "estimated": bool(estimated)},
-            runs={state: runs.get(state, (0, None))[0] for state in STATES},
-            dead=dead.n,
-            queues=queues,
-            due_s=due_s,
-            overdue=[row for (row,) in (yield Query(STATUS))],
-            oldest_running=runs.get("running", (0, None))[1],
-            estimated=[
-                *estimated,
-                *(f"queues.{queue['name']}.dead" for queue in queues if queue["dead"] >= COUNTED_DEAD),
-                *["dead"] * dead.estimated,
-                *["runs.held"] * held.estimated,
-            ],
-            deaths=deaths,
-            days=days,
-            keep=keep,
-            clashes=clashes,
-            limits=(yield from limits_in_use(self)),
-        )
+
+@transaction(pinned=True)
+def status(store: Base) -> Steps[StatusView]:
+    """The status summary. Ended runs, lags and the broker's queues come from the figures that members report.
+
+    Live rows are read from the low watermarks of sweeps and schedulers on. So the status does not read deleted rows, even
+    if an old snapshot keeps them from being vacuumed.
+    """
+    ((now, keep),) = yield Query(NOW)
+    members = yield from _read(_MEMBER, MEMBERS)
+    for each in members:
+        each["state"] = member_state(each["state"], each["beat_s"], each["lease_s"])
+    live = {each["id"]: each["stats"] for each in members if each["state"] == "live"}
+    schedulers = [each["id"] for each in members if each["state"] == "live" and each["kind"] == "scheduler"]
+    owners = {part: member for member in schedulers for part in share(member, schedulers)}
+    for each in members:
+        each["partitions"] = sum(owner == each["id"] for owner in owners.values())
+    runs = {state: (n, oldest) for state, n, oldest in (yield Query(STATUS_RUNS))}
+    held = yield from _count("run", f"ready_at = {HELD}")
+    runs["held"] = held.n, None
+    queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
+    deaths = [death for queue in queues if (death := queue.pop("last_death"))]
+    walk = _Walk(owners, {member: stats.get("seen", {}) for member, stats in live.items()})
+    going = [queue["name"] for queue in queues if not queue["paused"]]
+    due_s: dict[str, float] = dict((yield Query(STATUS_OLDEST, walk.lanes(going))))
+    jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues])
+    dead = yield from _count("dead")
+    days = yield from past_days()
+    clashes = yield from current_clashes()
+    return summary(
+        now=now,
+        members=members,
+        partitions={"owned": len(owners), "unowned": PARTITIONS - len(owners)},
+        jobs={**jobs, "estimated": bool(estimated)},
+        runs={state: runs.get(state, (0, None))[0] for state in STATES},
+        dead=dead.n,
+        queues=queues,
+        due_s=due_s,
+        overdue=[row for (row,) in (yield Query(STATUS))],
+        oldest_running=runs.get("running", (0, None))[1],
+        estimated=[
+            *estimated,
+            *(f"queues.{queue['name']}.dead" for queue in queues if queue["dead"] >= COUNTED_DEAD),
+            *["dead"] * dead.estimated,
+            *["runs.held"] * held.estimated,
+        ],
+        deaths=deaths,
+        days=days,
+        keep=keep,
+        clashes=clashes,
+        limits=(yield from limits_in_use(store)),
+    )
 
 
 def past_days(*, sizes: bool = False) -> Steps[list[Row]]:

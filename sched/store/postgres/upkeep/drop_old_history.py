@@ -14,7 +14,7 @@ from psycopg import errors
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
 from rota.sched.model.job import KEY_RECHECK_SECONDS
-from rota.sched.store.common.waiters import forget_edges, settle_all
+from rota.sched.store.common.needs.waiters import forget_edges, settle_all
 from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -22,7 +22,7 @@ from rota.sched.store.transaction import Query, Steps, transaction
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rota.sched.store.common.waiters import Waiting
+    from rota.sched.store.common.needs.waiters import Waiting
     from rota.sched.store.protocol import AsyncLink
 
 KEYS_AT_ONCE = 5_000

@@ -82,30 +82,27 @@ select count(*)::int from gone
 """
 
 
-class EventOutbox:
-    """Events that wait to be published."""
+@transaction(single=True)
+def events(switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
+    view = yield from event_view()
+    if not switch:
+        return view
+    for name, wanted in switch.items():
+        change, table, condition = TRIGGERS[name]
+        if wanted and view.types[name] == "off":
+            how = f"for each row when ({condition}) execute function rota.add_{table}_event('{name}')"
+            yield Query(SWITCH.format(f'create trigger "{name}" after {change} on rota.{table} {how}', table))
+        elif not wanted and view.types[name] == "on":
+            yield Query(SWITCH.format(f'drop trigger "{name}" on rota.{table}', table))
+    return (yield from event_view())
 
-    @transaction(single=True)
-    def events(self, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
-        """Switches types of events on or off. Returns the state of each type, and how many events wait."""
-        view = yield from event_view()
-        if not switch:
-            return view
-        for name, wanted in switch.items():
-            change, table, condition = TRIGGERS[name]
-            if wanted and view.types[name] == "off":
-                how = f"for each row when ({condition}) execute function rota.add_{table}_event('{name}')"
-                yield Query(SWITCH.format(f'create trigger "{name}" after {change} on rota.{table} {how}', table))
-            elif not wanted and view.types[name] == "on":
-                yield Query(SWITCH.format(f'drop trigger "{name}" on rota.{table}', table))
-        return (yield from event_view())
 
-    @transaction(single=True, again=True)
-    def next_events(self, member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
-        """Deletes published events, and returns the next ones. Returns none if another scheduler has to publish them."""
-        if published:
-            yield Query(PUBLISHED, [array(published)])
-        return [Event(*row) for row in (yield Query(NEXT, {"member": member}))]
+@transaction(single=True, again=True)
+def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
+    """Deletes published events, and returns the next ones. Returns none if another scheduler has to publish them."""
+    if published:
+        yield Query(PUBLISHED, [array(published)])
+    return [Event(*row) for row in (yield Query(NEXT, {"member": member}))]
 
 
 def event_view() -> Steps[EventView]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.run import STEP_SECONDS
@@ -16,6 +16,7 @@ from rota.sched.timing.zones import zone_source
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.protocol import AsyncLink, DropQueues
 
 
@@ -85,25 +86,22 @@ from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_
 """
 
 
-class Housekeeping:
-    """Maintenance that each scheduler runs once a minute."""
+async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
+    """Corrects stored times, finds overdue schedules, and drops old history and unused queues. Returns lines for the log.
 
-    async def keep_house(self: Any, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
-        """Corrects stored times, finds overdue schedules, and drops old history and unused queues. Returns lines for the log.
-
-        Every scheduler corrects times, because only a host with the newest zone rules can apply them. If a scheduler dies
-        halfway, the next round of any scheduler does the rest.
-        """
-        old_rules, expecting, since = await link.run(_last_round())
-        lines = await apply_zone_rules(link) if old_rules else []
-        if since < -STEP_SECONDS:
-            lines += await follow_clock(link, -since)
-        if not 0 <= since < RECENT_SECONDS:
-            lines += await link.run(check_expected()) if expecting else []  # before old successes are dropped
-            lines += await drop_queues(link, drop)
-            lines += await drop_history(self, link, keep)
-            lines += await link.run(drop_excess())
-        return lines
+    Every scheduler corrects times, because only a host with the newest zone rules can apply them. If a scheduler dies
+    halfway, the next round of any scheduler does the rest.
+    """
+    old_rules, expecting, since = await link.run(_last_round())
+    lines = await apply_zone_rules(link) if old_rules else []
+    if since < -STEP_SECONDS:
+        lines += await follow_clock(link, -since)
+    if not 0 <= since < RECENT_SECONDS:
+        lines += await link.run(check_expected()) if expecting else []  # before old successes are dropped
+        lines += await drop_queues(link, drop)
+        lines += await drop_history(store, link, keep)
+        lines += await link.run(drop_excess())
+    return lines
 
 
 @transaction()

@@ -8,12 +8,12 @@ from psycopg.types.json import Jsonb
 from rota.sched.store.common.limits.declarations import settle_limits, unsettled
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL, tick
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.values import NewMember
 
 
@@ -26,62 +26,64 @@ where id = %s and state = 'live' returning {tick("clock_timestamp()")}
 """
 
 
-class Members(Shared):
-    """Members. Only sweeps decide whether a lease has expired, and they use the store's clock."""
+@transaction(single=True, again=True, pinned=True)
+def figures() -> Steps[list[Mapping[str, Any]]]:
+    return [stats for (stats,) in (yield Query("select stats from rota.member where state = 'live'"))]
 
-    @transaction(single=True, again=True, pinned=True)
-    def figures(self) -> Steps[list[Mapping[str, Any]]]:
-        """The `stats` of the live members' last heartbeats."""
-        return [stats for (stats,) in (yield Query("select stats from rota.member where state = 'live'"))]
 
-    @transaction()
-    def join(self, new: NewMember) -> Steps[int]:
-        """Adds a process as a live member and returns its new id.
+@transaction()
+def join(new: NewMember) -> Steps[int]:
+    """Adds a process as a live member and returns its new id.
 
-        Notifies the schedulers, which then divide the partitions again.
-        """
-        rows = yield Query(
-            "insert into rota.member (kind, host, pid, version, lease_s) values (%s, %s, %s, %s, %s) returning id",
-            [new.kind, new.host, new.pid, new.version, new.lease],
-        )
-        yield Query(f"notify {WAKE_CHANNEL}")
-        return int(rows[0][0])
+    Notifies the schedulers, which then divide the partitions again.
+    """
+    rows = yield Query(
+        "insert into rota.member (kind, host, pid, version, lease_s) values (%s, %s, %s, %s, %s) returning id",
+        [new.kind, new.host, new.pid, new.version, new.lease],
+    )
+    yield Query(f"notify {WAKE_CHANNEL}")
+    return int(rows[0][0])
 
-    @transaction(single=True, again=True)
-    def beat(self, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
-        """Records a heartbeat with the member's figures and, for a scheduler, its confirmed watermark. Returns the store's time.
 
-        The store adds its current day to the figures. Returns None if the member is no longer live. A heartbeat never revives a
-        member. It must drop all its work and join under a new id.
-        """
-        lows = self.schedulers[member].due.lowest if member in self.schedulers else {}
-        rows = yield Query(BEAT, [*_figures({**stats, "seen": lows} if lows else stats), watermark, member])
-        return rows[0][0] if rows else None
+@transaction(single=True, again=True)
+def beat(store: Base, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
+    """Records a heartbeat with the member's figures and, for a scheduler, its confirmed watermark. Returns the store's time.
 
-    @transaction()
-    def leave(self, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None) -> Steps[None]:
-        """Ends a membership. Other schedulers take over its partitions at once, and the limits of other workers count alone.
+    The store adds its current day to the figures. Returns None if the member is no longer live. A heartbeat never revives a
+    member. It must drop all its work and join under a new id.
+    """
+    lows = store.schedulers[member].due.lowest if member in store.schedulers else {}
+    rows = yield Query(BEAT, [*_figures({**stats, "seen": lows} if lows else stats), watermark, member])
+    return rows[0][0] if rows else None
 
-        This waits for a claim or begin of the member that is still open, so nothing commits after it.
-        """
-        kinds = yield Query("select kind from rota.member where id = %s for update", [member])
-        yield Query(
-            "update rota.member set state = 'left', ended_at = clock_timestamp(), wakes_at = null, "
-            f"stats = coalesce({_WITH_DAY}, stats), trends = coalesce(%s, trends), watermark = greatest(watermark, %s) "
-            "where id = %s and state = 'live'",
-            [*((None, None) if stats is None else _figures(stats)), watermark, member],
-        )
-        if kinds and kinds[0][0] == "worker" and (yield from unsettled(self, left=True)):
-            yield from settle_limits(self, left=True)
-        yield Query(f"notify {WAKE_CHANNEL}")
 
-    @transaction()
-    def identity(self) -> Steps[str]:
-        """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
-        for (version,) in (yield Query(versions.VERSION)):
-            versions.require(version)
-        rows = yield Query("select id::text from rota.store")
-        return str(rows[0][0])
+@transaction()
+def leave(
+    store: Base, member: int, stats: Mapping[str, Any] | None = None, watermark: int | None = None
+) -> Steps[None]:
+    """Ends a membership. Other schedulers take over its partitions at once, and the limits of other workers count alone.
+
+    This waits for a claim or begin of the member that is still open, so nothing commits after it.
+    """
+    kinds = yield Query("select kind from rota.member where id = %s for update", [member])
+    yield Query(
+        "update rota.member set state = 'left', ended_at = clock_timestamp(), wakes_at = null, "
+        f"stats = coalesce({_WITH_DAY}, stats), trends = coalesce(%s, trends), watermark = greatest(watermark, %s) "
+        "where id = %s and state = 'live'",
+        [*((None, None) if stats is None else _figures(stats)), watermark, member],
+    )
+    if kinds and kinds[0][0] == "worker" and (yield from unsettled(store, left=True)):
+        yield from settle_limits(store, left=True)
+    yield Query(f"notify {WAKE_CHANNEL}")
+
+
+@transaction()
+def identity() -> Steps[str]:
+    """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
+    for (version,) in (yield Query(versions.VERSION)):
+        versions.require(version)
+    rows = yield Query("select id::text from rota.store")
+    return str(rows[0][0])
 
 
 def _figures(stats: Mapping[str, Any]) -> tuple[Jsonb, Jsonb | None]:

@@ -36,7 +36,6 @@ from rota.sched.store.postgres.fragments import (
     with_error,
 )
 from rota.sched.store.postgres.jobs.limits import REQUEST_REGATING
-from rota.sched.store.postgres.jobs.shared import Shared
 from rota.sched.store.transaction import Query, Rows, Steps, transaction
 from rota.sched.store.values import Swept
 
@@ -44,6 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.base.ids import RunKey
+    from rota.sched.store.postgres.jobs.base import Base
 
 PORTION = 5000
 """The most runs that one sweep moves."""
@@ -211,42 +211,40 @@ _MOVES = {
 }
 
 
-class Sweep(Shared):
-    """Sweeps, and the redispatch of dead-lettered runs."""
+@transaction(pinned=True, single=True, again=True)
+def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
+    """Declares silent members dead, and moves runs that lost their worker or message or are too late to begin.
 
-    @transaction(pinned=True, single=True, again=True)
-    def sweep(self, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
-        """Declares silent members dead, and moves runs that lost their worker or message or are too late to begin.
+    Nothing else declares members dead. If there is nothing to do, a sweep is a single statement.
+    """
+    turn = yield Query(TURN, {"lease": lease, "after": after})
+    scan, dead = turn[0] if turn else (False, [])
+    if not (scan or dead):
+        return Swept()
+    found = yield Query(LOST, {"empty": list(empty), "after": after})
+    moves: dict[str, Rows] = defaultdict(list)
+    for *ref, why, losses, cancel_requested in found:
+        moves[lose(losses, cancel_requested=cancel_requested) if why == "lost" else why].append(tuple(ref))
+    done: dict[str, Rows] = defaultdict(list)
+    for event, refs in moves.items():
+        done[event] = yield Query(_MOVES[event], _named(refs, event))
+    if len(found) == PORTION or sum(map(len, done.values())) < len(found):
+        yield Query(AGAIN)  # the next sweep takes the rest
+    if limits := (yield from unsettled(store)):  # that takes a transaction, so `fire` does it
+        yield Query(REQUEST_REGATING)
+    if dead or limits or any(done.values()):  # other schedulers have new partitions, or runs to publish
+        yield Query(f"notify {WAKE_CHANNEL}")
+    died = deaths(done["poison"])
+    return Swept.of(dead, {event: len(rows) for event, rows in done.items()}, died)
 
-        Nothing else declares members dead. If there is nothing to do, a sweep is a single statement.
-        """
-        turn = yield Query(TURN, {"lease": lease, "after": after})
-        scan, dead = turn[0] if turn else (False, [])
-        if not (scan or dead):
-            return Swept()
-        found = yield Query(LOST, {"empty": list(empty), "after": after})
-        moves: dict[str, Rows] = defaultdict(list)
-        for *ref, why, losses, cancel_requested in found:
-            moves[lose(losses, cancel_requested=cancel_requested) if why == "lost" else why].append(tuple(ref))
-        done: dict[str, Rows] = defaultdict(list)
-        for event, refs in moves.items():
-            done[event] = yield Query(_MOVES[event], _named(refs, event))
-        if len(found) == PORTION or sum(map(len, done.values())) < len(found):
-            yield Query(AGAIN)  # the next sweep takes the rest
-        if limits := (yield from unsettled(self)):  # that takes a transaction, so `fire` does it
-            yield Query(REQUEST_REGATING)
-        if dead or limits or any(done.values()):  # other schedulers have new partitions, or runs to publish
-            yield Query(f"notify {WAKE_CHANNEL}")
-        died = deaths(done["poison"])
-        return Swept.of(dead, {event: len(rows) for event, rows in done.items()}, died)
 
-    @transaction(pinned=True)
-    def redispatch(self, refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
-        """Publishes the runs of dead-lettered messages again. `refs` are (key, dispatch number).
+@transaction(pinned=True)
+def redispatch(refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
+    """Publishes the runs of dead-lettered messages again. `refs` are (key, dispatch number).
 
-        Returns the number of runs. Skips runs that have ended, are running, or have another dispatch number.
-        """
-        return len((yield Query(READY, _named([(*key, dispatch, None) for key, dispatch in refs], "given up"))))
+    Returns the number of runs. Skips runs that have ended, are running, or have another dispatch number.
+    """
+    return len((yield Query(READY, _named([(*key, dispatch, None) for key, dispatch in refs], "given up"))))
 
 
 def _named(refs: Rows, event: str) -> dict[str, object]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.submit_needs import Submitting
+from rota.sched.store.common.needs.submit import Submitting
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:

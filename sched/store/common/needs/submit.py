@@ -19,13 +19,13 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
 from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import Transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from rota.sched.model.edits import Cancelled
-    from rota.sched.store.protocol import Requests
     from rota.sched.store.transaction import Steps
 
 PORTION = 1000
@@ -33,7 +33,7 @@ PORTION = 1000
 
 
 class Submitting(Finding, Protocol):
-    """The statements that a store provides for `submit_jobs`."""
+    """The statements that a store provides for `with_members`."""
 
     def submit(
         self, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
@@ -62,19 +62,16 @@ class Submitting(Finding, Protocol):
         """Stores edges, and tells the schedulers of their waiters."""
 
 
-def submit_jobs(
-    store: Requests, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+def with_members(
+    store: Submitting, jobs: Sequence[NewJob], *, repeated: bool, own_transaction: bool
 ) -> Transaction[list[JobRef | Refused]]:
-    """`Requests.submit` for jobs that may have members. The transaction raises Refused if a member cannot be stored."""
-    if not any(job.needs or job.joins for job in jobs):
-        return store.submit(jobs, repeated=repeated, own_transaction=own_transaction)
-    able = keeping_needs(store)
-    return Transaction("submit", lambda: _Submit(able, repeated, own_transaction).all(jobs), pinned=True)
+    """Stores jobs with their members. The transaction raises Refused if a member cannot be stored."""
+    return Transaction("submit", lambda: _Submit(store, repeated, own_transaction).all(jobs), pinned=True)
 
 
 def keeping_needs(store: Any) -> Any:
     """Returns the store. Raises UsageError if it cannot keep jobs waiting for others."""
-    if not store.keeps_needs:
+    if lacks(store, Needs):
         raise UsageError("this store cannot keep a job waiting for others: leave out needs, or use a store of Rota")
     return store
 

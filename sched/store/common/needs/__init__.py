@@ -1,0 +1,1 @@
+"""Jobs that wait for jobs (`sched/model/needs.py`)."""

@@ -1,0 +1,27 @@
+"""The state that the parts of the Postgres store share."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from typing import TYPE_CHECKING
+
+from rota.sched.store.base import FullStore
+from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
+
+if TYPE_CHECKING:
+    from rota.sched.store.postgres.connections.link import AsyncLink
+
+
+class Base(FullStore):
+    """The Postgres store as its parts see it."""
+
+    listening = False
+    """Whether notifications arrive."""
+    schedulers: dict[int, SchedulerState]
+    """The state of each scheduler by member id. Only tests have more than one."""
+
+    def scheduler(self, member: int) -> SchedulerState:
+        return self.schedulers.setdefault(member, SchedulerState(member))
+
+    @abstractmethod
+    def async_link(self, purpose: str) -> AsyncLink: ...

@@ -1,0 +1,39 @@
+"""Statements that find the job which a user names (`sched/store/common/find_job.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.store.postgres.jobs.access import PLACES
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from rota.sched.base.ids import IdRange
+
+
+def _ends(table: str, column: str) -> str:
+    """The first three ids of a range and its last id. That is enough to tell one job from several."""
+    within = f"select {column} as id from rota.{table} where {column} between %(low)s and %(high)s order by {column}"
+    return f"({within} limit 3) union all ({within} desc limit 1)"
+
+
+WITH_KEY = """
+select job_id::text, 1 as rank from rota.key k where scope = '' and key = %(key)s and (until > clock_timestamp()
+  or (select true from rota.job j where j.id = k.job_id) or (select true from rota.run r where r.job_id = k.job_id limit 1))
+union all select job_id::text, 2 from rota.former_name where name = %(key)s and until > clock_timestamp()
+order by rank limit 1
+"""
+
+FIND = f"select distinct id::text from ({' union all '.join(_ends(*place) for place in PLACES)}) x order by 1 limit 5"
+
+
+def jobs_named(name: str) -> Steps[list[str]]:
+    return [job_id for (job_id,) in (yield Query("select id::text from rota.job where name = %s", [name]))]
+
+
+def jobs_with_key(key: str) -> Steps[list[str]]:
+    return [job_id for job_id, _ in (yield Query(WITH_KEY, {"key": key}))]
+
+
+def jobs_between(span: IdRange) -> Steps[list[str]]:
+    return [job_id for (job_id,) in (yield Query(FIND, span._asdict()))]

@@ -1,0 +1,113 @@
+"""Statements for `on_conflict` (`sched/store/common/on_conflict.py`). The runs of replaced jobs get no further attempt."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.sched.base.ids import RunKey
+from rota.sched.model.edits import Cancel
+from rota.sched.model.job import NewJob, replacing
+from rota.sched.store.postgres.fragments import (
+    PAST,
+    PENDING,
+    SAME_RUN,
+    SLOT_NOTE,
+    WAKE_CHANNEL,
+    array,
+    tick,
+)
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+_OF_KEY = "where scope = %s and key = %s"
+LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > 'epoch' for update"
+FREE_KEY = f"update rota.key set until = 'epoch' {_OF_KEY}"
+IS_THERE = """
+select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s)
+  or exists (select from rota.dead where job_id = %(id)s)
+"""
+
+NOTE_REPLACED = """
+insert into rota.replaced_job (job_id, replacement) values (%s, %s) on conflict (job_id) do update set replacement = excluded.replacement
+"""
+
+NOTE_RUNNER = """
+insert into rota.key_runner (scope, key, job_id) values (%s, %s, %s) on conflict (scope, key) do update set job_id = excluded.job_id
+"""
+
+RUNNER = f"select job_id::text from rota.key_runner {_OF_KEY}"
+HAS_FUTURE = """
+select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s),
+  current_setting('transaction_isolation') <> 'read committed'
+    and has_table_privilege('rota.job', 'update') and has_table_privilege('rota.run', 'update')
+"""
+
+# In the old snapshot of a caller's transaction, a job that has ended seems alive. This raises a serialization failure then. It needs
+# the grants of a worker.
+STILL_ALIVE = """
+select (select count(*) from (select from rota.job where id = %(id)s for key share) j),
+  (select count(*) from (select from rota.run where job_id = %(id)s for key share) r)
+"""
+
+
+IS_REPLACED = "(select true from rota.replaced_job k where k.job_id = r.job_id) is not null"
+"""SQL that is true if the job of run `r` is replaced. With `exists`, the planner could read all rows into a hash table."""
+
+
+_WHY = Cancel(*replacing("{}")).why
+
+DROP = f"""
+with x as materialized (
+  select r.job_id as id, r.scheduled_for as tick, k.replacement::text
+  from unnest(%(ids)s::uuid[]) j(id) join rota.replaced_job k on k.job_id = j.id
+  join rota.run r on r.job_id >= j.id and r.job_id <= j.id
+  where r.{PENDING} for update of r skip locked
+),
+gone as (delete from rota.run r using x where {SAME_RUN} returning r.*, x.replacement),
+past as (
+  insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
+  select {PAST}, clock_timestamp(), 'cancelled', replace('{_WHY}', '{{}}', replacement), errors from gone
+)
+select job_id::text, {tick("scheduled_for")}, pg_notify('{WAKE_CHANNEL}', '{SLOT_NOTE}')::text from gone
+"""
+
+
+def drop_replaced(jobs: Collection[str]) -> Steps[list[RunKey]]:
+    """Cancels the runs of these jobs that wait, if their job is replaced. Returns them."""
+    rows = (yield Query(DROP, {"ids": array(sorted({*jobs}))})) if jobs else []
+    return [RunKey(job_id, at) for job_id, at, _ in rows]
+
+
+def lock_key(job: NewJob) -> Steps[str | None]:
+    rows = yield Query(LOCK_KEY, [job.scope, job.key])
+    return rows[0][0] if rows else None
+
+
+def free_key(job: NewJob) -> Steps[None]:
+    yield Query(FREE_KEY, [job.scope, job.key])
+
+
+def has_future(job_id: str) -> Steps[bool]:
+    ((found, old_snapshot),) = yield Query(HAS_FUTURE, {"id": job_id})
+    if found and old_snapshot:
+        yield Query(STILL_ALIVE, {"id": job_id})
+    return bool(found)
+
+
+def is_there(job_id: str) -> Steps[bool]:
+    return bool((yield Query(IS_THERE, {"id": job_id}))[0][0])
+
+
+def note_replaced(job_id: str, replacement: str) -> Steps[None]:
+    yield Query(NOTE_REPLACED, [job_id, replacement])
+
+
+def note_runner(job: NewJob, runner: str) -> Steps[None]:
+    yield Query(NOTE_RUNNER, [job.scope, job.key, runner])
+
+
+def runner(job: NewJob) -> Steps[str | None]:
+    rows = yield Query(RUNNER, [job.scope, job.key])
+    return rows[0][0] if rows else None

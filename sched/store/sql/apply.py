@@ -1,0 +1,48 @@
+"""Statements for the memory of `rota apply` in the SQL store (`sched/store/common/apply.py`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.by_primary_key import Delete, portions
+from rota.sched.store.sql.changes import cancel_job
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from rota.sched.store.sql.base import Base
+
+
+def lock_declarations(store: Base) -> Steps[None]:
+    yield from store.lock_turns()
+
+
+def declarations(names: Sequence[str]) -> Steps[dict[str, str]]:
+    return _read(t.applied_schedule.c.memories, t.applied_id, names)
+
+
+def write_declarations(texts: Mapping[str, str]) -> Steps[None]:
+    by_id = {t.applied_id(name): text for name, text in texts.items()}
+    for ids in portions(by_id):
+        yield Query(Delete(t.applied_schedule).where(t.applied_schedule.c.id.in_(ids)))
+    yield Query(sa.insert(t.applied_schedule), [{"id": id_, "memories": text} for id_, text in by_id.items()])
+
+
+def former_jobs(names: Sequence[str]) -> Steps[dict[str, str]]:
+    return _read(t.former_name.c.job_id, t.former_id, names)
+
+
+def end_schedule(store: Base, job_id: str, why: str) -> Steps[bool]:
+    return (yield from cancel_job(store, job_id, why, (yield from store.now())))
+
+
+def _read(column: sa.Column[Any], id_of: Callable[[str], str], names: Sequence[str]) -> Steps[dict[str, str]]:
+    by_id = {id_of(name): name for name in names}
+    found: dict[str, str] = {}
+    for ids in portions(by_id):
+        rows = yield Query(sa.select(column.table.c.id, column).where(column.table.c.id.in_(ids)))
+        found |= {by_id[id_]: value for id_, value in rows}
+    return found

@@ -1,0 +1,88 @@
+"""`on_conflict` in the SQL store (`sched/store/common/on_conflict.py`). The runs of replaced jobs get no further attempt."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import sqlalchemy as sa
+from rota.sched.model.edits import Cancel
+from rota.sched.model.job import NewJob, replacing
+from rota.sched.model.states import is_pending
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.by_primary_key import portions
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.run import Run
+
+LIVE_OR_DEAD = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
+_MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(sa.bindparam("ids", expanding=True)))
+
+
+def replacements(jobs: Iterable[str]) -> Steps[dict[str, str]]:
+    """Those of these jobs that are replaced, each with its replacement."""
+    found: dict[str, str] = {}
+    for some in portions(set(jobs)):
+        found |= dict((yield Query(_MARKS, {"ids": some})))
+    return found
+
+
+def without_replaced(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:
+    """Those of these runs that wait for another attempt although their job is replaced, as cancelled runs. The caller writes them."""
+    again = [run for run in runs if is_pending(run.live_state) and (run.begun_at or run.lineage)]
+    by = yield from replacements(run.job_id for run in again)
+    whys = {job_id: Cancel(*replacing(replacement)).why for job_id, replacement in by.items()}
+    return {run.key: run.ended("cancelled", whys[run.job_id], now) for run in again if run.job_id in whys}
+
+
+def lock_key(job: NewJob) -> Steps[str | None]:
+    return _job_of(t.key, str(key_of(job)))
+
+
+def free_key(job: NewJob) -> Steps[None]:
+    yield Query(sa.delete(t.key).where(t.key.c.id == key_of(job)))
+
+
+def has_future(job_id: str) -> Steps[bool]:
+    return (yield from _exists(job_id, t.run.c.ended_at.is_(None)))
+
+
+def is_there(job_id: str) -> Steps[bool]:
+    return (yield from _exists(job_id, LIVE_OR_DEAD))
+
+
+def note_replaced(job_id: str, replacement: str) -> Steps[None]:
+    return _put(t.replaced_job, job_id, replacement)
+
+
+def note_runner(job: NewJob, runner: str) -> Steps[None]:
+    return _put(t.key_runner, t.runner_id(str(job.key), job.scope), runner)
+
+
+def runner(job: NewJob) -> Steps[str | None]:
+    return _job_of(t.key_runner, t.runner_id(str(job.key), job.scope))
+
+
+def _job_of(table: sa.Table, id_: str) -> Steps[str | None]:
+    rows = yield Query(sa.select(table.c.job_id).where(table.c.id == id_).with_for_update())
+    return (rows[0][0] or None) if rows else None  # a placeholder of `gap_locks.py` has no job
+
+
+def _put(table: sa.Table, key: str, value: str) -> Steps[None]:
+    """Stores a row in a table of two columns."""
+    yield Query(sa.delete(table).where(table.c[0] == key))
+    yield Query(sa.insert(table).values((key, value)))
+
+
+def _exists(job_id: str, runs: sa.ColumnElement[bool]) -> Steps[bool]:
+    """Whether a job has a row, or one of these runs. It is one statement, because a job can move between the two tables."""
+    stored = sa.select(t.job.c.id).where(t.job.c.id == job_id)
+    return bool((yield Query(sa.union_all(stored, sa.select(t.run.c.job_id).where(t.run.c.job_id == job_id, runs)))))
+
+
+def key_of(job: NewJob) -> str | None:
+    """The id of a job's idempotency key."""
+    return None if job.key is None else t.key_id(job.key, job.scope)

@@ -1,0 +1,160 @@
+"""Redrives and discards in the SQL store (`sched/store/common/redrive.py`)."""
+
+from __future__ import annotations
+
+import json
+import re
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base import storable
+from rota.sched.base.durations import rfc3339, shifted
+from rota.sched.model.access import covered
+from rota.sched.model.dead import has_cause, mentions
+from rota.sched.model.filters import escaped, has_args
+from rota.sched.model.job import INHERITED
+from rota.sched.model.names import split_handler
+from rota.sched.model.on_dead import job_for
+from rota.sched.model.run import Run
+from rota.sched.store.common import redrive as dead
+from rota.sched.store.common.redrive import DeadRow
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.access import all_rights
+from rota.sched.store.sql.handlers import served
+from rota.sched.store.sql.submit import job_row
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
+    from rota.sched.model.filters import Selection
+    from rota.sched.store.sql.base import Base
+
+_RESPELLED = re.compile(r"[\[{]|-?\d+\.\d+$")
+"""Matches the text of a list, an object or a float. The stored JSON may spell such a value in another way."""
+
+
+def react(store: Base, dead: Sequence[Run]) -> Steps[None]:
+    rows = yield from store.announced(None)
+    if jobs := [job_row(job, str(run.ended_at)) for run in dead if (job := job_for(run, rows))]:
+        yield Query(sa.insert(t.job), jobs)
+
+
+@transaction()
+def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
+    now = yield from store.now()
+    start = max(now, rfc3339(which.ready_from) if which.ready_from else now)
+    spacing = 1 / how.per_second if how.per_second else 0.0
+
+    def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+        dead = enumerate((yield from _locked(store, keys)))
+        again = [run.redriven(how.by, how.args, now, shifted(start, n * spacing)) for n, run in dead]
+        yield from store.write(again)
+        return {run.key: datetime.fromisoformat(run.due_at) for run in again}
+
+    return (yield from dead.redrive(store, which, how, write))
+
+
+@transaction()
+def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
+    now = yield from store.now()
+
+    def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
+        gone = [run.discarded(why, now) for run in (yield from _locked(store, keys))]
+        yield from store.write(gone)
+        return {run.key: datetime.fromisoformat(now) for run in gone}
+
+    return (yield from dead.discard(store, which, write))
+
+
+def _locked(store: Base, keys: Sequence[RunKey]) -> Steps[list[Run]]:
+    """Locks those of the runs that are still dead, in this order."""
+    runs = yield from store.runs_of(keys)
+    return [runs[key] for key in keys if key in runs and runs[key].state == "dead"]
+
+
+# The statements for `dead.redrive` and `dead.discard`.
+
+
+def count_dead(store: Base, which: DeadFilter) -> Steps[tuple[datetime, int]]:
+    columns = [t.run.c[name] for name in INHERITED]  # rights depend on them
+    return (yield from store.clock()), len((yield from _matching(which, columns)))
+
+
+def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
+    rows = yield from _matching(which, t.RUN, which.portion)
+    return [_dead_row(Run(*row), which) for row in rows]
+
+
+def named_dead(store: Base, keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
+    runs, rights = (yield from _locked(store, keys)), (yield from all_rights())
+    mine = [run for run in runs if covered(rights, which.sender, run)]
+    rows = [_dead_row(run, which) for run in mine]
+    return sorted(rows, key=lambda row: (row.died_at, row.job_id, row.scheduled_for))
+
+
+def place_of(store: Base, key: RunKey) -> Steps[str | None]:
+    runs = yield from store.runs_of([key])
+    return runs[key].state if key in runs else None
+
+
+def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = None) -> Steps[list[Any]]:
+    """The dead runs that a filter selects, by time of death."""
+    r, sender = t.run.c, which.sender
+    order = (r.ended_at, r.job_id, r.scheduled_for)
+    where = [r.state == "dead", *(yield from chosen(r, r.ended_at, which))]
+    if which.after is not None:
+        died_at, key = which.after
+        where.append(sa.tuple_(*order) > (rfc3339(died_at), *key))
+    select = sa.select(*columns).where(*where).order_by(*order)
+    rows, rights = (yield Query(select if sender else select.limit(limit))), (yield from all_rights())
+    return [row for row in rows if covered(rights, sender, row)][:limit]
+
+
+def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
+    """The conditions of a filter, with `at` as its time. They find too much: `passes` decides about the rest.
+
+    A handler APP.NAME stands for those in the app's queues.
+    """
+    where = [columns.queue == which.queue] if which.queue is not None else []
+    where += [columns.tenant == which.tenant] if which.tenant is not None else []
+    if which.backfilled is not None:
+        where.append(columns.backfill.is_not(None) if which.backfilled else columns.backfill.is_(None))
+    if which.job is not None:
+        where.append(columns["job_id" if "job_id" in columns else "id"] == which.job)
+    for key, value in (which.args or {}).items():
+        literal = (key,) if _RESPELLED.match(value) else (key, value)
+        where += [columns.args.contains(escaped(word), autoescape=True) for word in literal]
+    where += [at >= rfc3339(which.since)] if which.since else []
+    where += [at <= rfc3339(which.until)] if which.until else []
+    app, name = split_handler(which.handler) if which.handler is not None else (None, None)
+    where += [columns.handler == name] if name is not None else []
+    return where if app is None else [*where, columns.queue.in_((yield from served())[app])]
+
+
+def passes(row: Any, which: Selection) -> bool:
+    """Whether a row matches the filters that Python checks, because each database has its own idea of case and of JSON.
+
+    MariaDB also takes two names as equal if they differ only in spaces at their end.
+    """
+    return (
+        which.queue in {None, row.queue}
+        and which.tenant in {None, row.tenant}
+        and (which.handler is None or split_handler(which.handler)[1] == row.handler)
+        and (
+            which.error is None
+            or mentions(which.error, f"{row.reason or ''} {row.backfill or ''}", json.loads(row.errors or "[]"))
+        )
+        and (which.cause is None or has_cause(str(row.reason), which.cause))
+        and (not which.args or has_args(storable.loads(row.args), which.args))
+    )
+
+
+def _dead_row(run: Run, which: DeadFilter) -> DeadRow:
+    matches = passes(run, which)
+    redrives = len(json.loads(run.lineage or "[]"))
+    died_at = datetime.fromisoformat(str(run.ended_at))
+    return DeadRow(*run.key, died_at, run.handler, matches, redrives, revived=False, spoiled=run.spoiled)
