@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from rota.cli.render.load import forecast
 from rota.cli.web.fields import keywords
 from rota.sched.base.errors import RotaError
-from rota.sched.client import plans, trends
+from rota.sched.client import trends
 from rota.sched.client.backfill import backfilling
 from rota.sched.client.base import request
 from rota.sched.client.client import AsyncClient
+from rota.sched.client.explain import examining
 from rota.sched.model.backfill import Backfill
 from rota.sched.store.views import RECENT
 
@@ -40,7 +41,7 @@ class Reader(AsyncClient):
     @request
     def examine(self, target: str, status: StatusView) -> Plan[tuple[JobView, list[Reason]]]:
         """The results of `get` and `explain`. It counts the members of a batch only once."""
-        return (yield from plans.examining(self.store, target, status))
+        return (yield from examining(self.store, target, status))
 
     async def figures(self) -> list[HandlerFigures]:
         """As `handler_figures`, but a thread adds them up. With many workers, that would hold up the app around the console."""

@@ -220,9 +220,8 @@ _KINDS: dict[str, RowKind] = {**dict.fromkeys(JOB_STATES, "job"), **dict.fromkey
 
 
 async def described(client: AsyncClient, rows: Sequence[Any]) -> list[Row]:
-    """The rows with what `BaseStore.described` adds. Any other store leaves them as they are."""
-    describe = getattr(client.store, "described", None)
-    return await client.run(describe(rows)) if rows and describe else list(rows)
+    """The rows with what `BaseStore.described` adds."""
+    return await client.run(client.store.described(rows)) if rows else []
 
 
 async def of_members(client: AsyncClient, members: Sequence[BatchMember]) -> dict[str, Row]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
-from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.errors import UsageError
 from rota.sched.model import request as requests
 from rota.sched.store import open_store
 from rota.sched.store.protocol import PATIENCE
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.model.policy import Duration
     from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Work
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -107,17 +106,3 @@ class Base:
     def _by(self, by: str | None) -> str:
         """The name for the record of a change."""
         return self.name if by is None or by == "" else by
-
-    def _work(self, plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
-        resume: Callable[[Any], Any] = plan.send
-        value = None
-        while True:
-            try:
-                order = resume(value)
-            except StopIteration as done:
-                answer: T = done.value
-                return answer
-            try:
-                resume, value = plan.send, (yield carry_out(order))
-            except RotaError as error:
-                resume, value = plan.throw, error

@@ -91,7 +91,7 @@ class Client(Requests, Blocking):
         return Rows(listing, lambda: self._do(listing.next_page(self.store)))
 
     def _do(self, plan: Plan[T]) -> T:
-        return run_now(self._work(plan, self._carry_out))
+        return run_now(plans.relay(plan, self._carry_out))
 
     def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float) -> Any:
         if isinstance(order, float):
@@ -132,7 +132,7 @@ class AsyncClient(Requests, Awaited):
         return AsyncRows(listing, lambda: self._do(listing.next_page(self.store)))
 
     async def _do(self, plan: Plan[T]) -> T:
-        return await run_awaited(self._work(plan, self._carry_out))
+        return await run_awaited(plans.relay(plan, self._carry_out))
 
     async def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float) -> Any:
         if isinstance(order, float):

@@ -8,32 +8,22 @@ number of seconds to wait. The client carries out the step and sends the result 
 from __future__ import annotations
 
 from collections.abc import Generator
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rota.sched.base.errors import NotFound, NotMigrated, RotaError, Unreachable
-from rota.sched.base.ids import id_range
-from rota.sched.client.explain import explain
-from rota.sched.client.explain.needs import of_member, with_dead_member
-from rota.sched.client.show import naming, showing
+from rota.sched.base.errors import NotMigrated, RotaError, Unreachable
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
-from rota.sched.store.transaction import Transaction
-from rota.sched.store.views import JobView
+from rota.sched.store.transaction import Transaction, Work
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rota.sched.client.explain import Reason
     from rota.sched.model.job import JobRef, NewJob
-    from rota.sched.store.protocol import Requests, Store
-    from rota.sched.store.status import StatusView
+    from rota.sched.store.protocol import Requests
 
 T = TypeVar("T")
 
 Plan = Generator[Transaction[Any] | tuple[object, Transaction[Any]] | float, Any, T]
 
-FOLLOWED = 20
-"""An explanation follows this many steps of a chain."""
 PAUSES = (0.1, 0.4, 1.5)
 """The delays before each retry of a request with an unknown outcome, in seconds."""
 
@@ -68,58 +58,20 @@ def surely(attempt: Callable[[bool], Transaction[T]], remedy: str = "check the j
             return answer
 
 
-def on_connection(connection: object, plan: Plan[T]) -> Plan[T]:
-    """Runs the transactions of a plan inside the caller's transaction."""
+def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
+    """Yields `carry_out(step)` for each step of a plan. The plan receives the result, or the RotaError."""
     resume: Callable[[Any], Any] = plan.send
     value = None
     while True:
         try:
-            txn = resume(value)
+            step = resume(value)
         except StopIteration as done:
             answer: T = done.value
             return answer
         try:
-            resume, value = plan.send, (yield connection, txn)
+            resume, value = plan.send, (yield carry_out(step))
         except RotaError as error:
             resume, value = plan.throw, error
-
-
-def explaining(store: Store, target: str) -> Plan[list[Reason]]:
-    """Explains a job or run. A full id always gets an explanation, even if the store does not know it."""
-    return (yield from examining(store, target))[1]
-
-
-def examining(store: Store, target: str, known: StatusView | None = None) -> Plan[tuple[JobView, list[Reason]]]:
-    """As `explaining`, but also returns the job as it was explained. It reads the status unless that is `known`."""
-    job, tick = yield from naming(store, target)
-    try:
-        view = yield from showing(store, job, tick)
-    except NotFound:
-        span = id_range(job)
-        if tick or span is None or span.low != span.high:
-            raise
-        view = JobView(span.low, None)
-    schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
-    status = known or (yield from single(store.status()))
-    reasons = [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
-    if view.needs and len(view.needs["dead"]) == 1:
-        member = yield from single(store.show(view.needs["dead"][0], None, 1))
-        reasons = [with_dead_member(each, member) for each in reasons]
-    return view, reasons
-
-
-def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:
-    """Explains one member in each open state. For a member that waits itself, it follows one of its members."""
-    found = []
-    for first in view.needs["open"] if view.needs else ():
-        with suppress(NotFound):
-            member = yield from single(store.show(first, None, 1))
-            for _ in range(FOLLOWED):
-                if not (member.needs and member.needs["open"]) or member.needs["dead"] or member.state == "paused":
-                    break
-                member = yield from single(store.show(member.needs["open"][0], None, 1))
-            found.append(of_member(member.id, explain(member, status, member.id)[0]))
-    return found
 
 
 def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:

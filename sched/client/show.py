@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import shifted
 from rota.sched.base.errors import NotFound
@@ -20,10 +20,8 @@ from rota.sched.timing.plan import SERIES, series_end
 from rota.sched.timing.ticks import next_tick
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
+    from rota.sched.client.plans import Plan
     from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Transaction
     from rota.sched.store.views import Row
     from rota.sched.timing.schedule import Schedule
 
@@ -32,7 +30,7 @@ _WITHIN = (600.0, 86_400.0, None)
 """A series is searched among the rows that ended this many seconds after the tick, so that a long history is seldom read."""
 
 
-def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Generator[Transaction[Any], Any, JobView]:
+def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Plan[JobView]:
     """As `Store.show`, but also knows ticks without a row: skipped ones, and due ones that wait behind the job's next tick."""
     try:
         view: JobView = yield store.show(job, tick, past)
@@ -48,7 +46,7 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Generat
     return view
 
 
-def _skipped(store: Store, view: JobView, tick: str) -> Generator[Transaction[Any], Any, Row | None]:
+def _skipped(store: Store, view: JobView, tick: str) -> Plan[Row | None]:
     """The row of history for a tick within a skipped series."""
     since = datetime.fromisoformat(tick)
     for seconds in _WITHIN:
@@ -100,7 +98,7 @@ def named(target: str | JobRef) -> str:
     return target.id if isinstance(target, JobRef) else target
 
 
-def naming(store: Store, target: str) -> Generator[Transaction[Any], Any, tuple[str, str | None]]:
+def naming(store: Store, target: str) -> Plan[tuple[str, str | None]]:
     """As `split_run`, but a text that is the key of a job stays whole."""
     if key_or_run(target):
         with suppress(NotFound):

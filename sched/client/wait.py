@@ -14,7 +14,7 @@ from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
-from rota.sched.client.plans import explaining
+from rota.sched.client.explain import explaining
 from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, is_spoiled, result_of
 from rota.sched.model.job import JobRef

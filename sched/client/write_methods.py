@@ -147,7 +147,7 @@ class WriteMethods(Base):
         target = None if target is None else named(target)
         borrowed = connection is not None
         plan = cancelling(self.store, target, change, which, state=state, limit=limit, borrowed=borrowed, **how)
-        return (yield from plans.on_connection(connection, plan) if borrowed else plan)
+        return (yield from plans.relay(plan, lambda txn: (connection, txn)) if borrowed else plan)
 
     @request
     def update(  # noqa: PLR0913 - the fields of the request

@@ -141,7 +141,7 @@ class Waiters:
                 await self._advance(waiter)
             if small := [waiter for waiter in due if waiter not in self._at]:
                 each = edges.PAGE // len(small)
-                await self._act(await self._link.run(edges.look(self._store, small, each)), each)
+                await self._act(await self._link.run(edges.poll(self._store, small, each)), each)
         finally:
             for waiter in due:
                 if waiter not in self._at:
@@ -194,8 +194,8 @@ class Waiters:
             began, worked = time.monotonic(), False
             try:
                 if after is not None and not first:
-                    await self._act(await self._link.run(edges.sweep(self._store, None, LATEST)), LATEST)
-                found = await self._link.run(edges.sweep(self._store, after or edges.START))
+                    await self._act(await self._link.run(edges.scan(self._store, None, LATEST)), LATEST)
+                found = await self._link.run(edges.scan(self._store, after or edges.START))
                 self._any = bool(found or after or self._since)
                 after = edges.next_place(found)
                 worked = await self._act([edge for edge in found if edge.waiter not in self._large], edges.PAGE)

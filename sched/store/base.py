@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
@@ -14,12 +15,13 @@ from rota.sched.model.needs import is_waiting
 from rota.sched.store.common.changes import Changing, carry_out
 from rota.sched.store.common.find_job import describe, find_job
 from rota.sched.store.common.limits import add_waits, change_limits
-from rota.sched.store.common.limits.declarations import Declaring
+from rota.sched.store.common.limits.declarations import Declaring, announce_handlers
 from rota.sched.store.common.limits.find_turns import Looking
 from rota.sched.store.common.limits.pauses import Pausing, change_circuit, resume_keys
 from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.common.needs.waiters import Waiting, progress
 from rota.sched.store.common.on_conflict import Keys
+from rota.sched.store.common.overdue import Watching
 from rota.sched.store.common.redrive import Burying
 from rota.sched.store.optional import Capabilities
 from rota.sched.store.transaction import Steps, Transaction, transaction
@@ -33,7 +35,7 @@ if TYPE_CHECKING:
     from rota.sched.model.limits import LimitChange
     from rota.sched.model.limits.gates import StoredLimit
     from rota.sched.model.limits.groups import HeldGroup
-    from rota.sched.model.names import HandlerRow
+    from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.store.views import Row
 
 T = TypeVar("T")
@@ -48,7 +50,6 @@ class BaseStore(Capabilities):
 
     @transaction()
     def change(self: Statements, target: str, change: Change[T]) -> Steps[T]:
-        """Applies a change to the job, run or queue `target`."""
         answer: T = yield from carry_out(self, target, change)
         return answer
 
@@ -65,12 +66,10 @@ class BaseStore(Capabilities):
 
     @transaction(reads=True)
     def described(self, rows: Sequence[Row]) -> Steps[list[Row]]:
-        """The rows of a list, with the names or keys of their jobs, and with what holds the held runs."""
         return (yield from describe(self, rows))
 
     @transaction()
     def limits(self: Statements, change: LimitChange | None = None) -> Steps[list[Row]]:
-        """Carries out a change. Without one, returns all limits, with what waits for them."""
         if isinstance(change, ReportOutcomes) or (isinstance(change, PauseLimit) and change.key is not None):
             yield from change_circuit(self, change)
             return []
@@ -80,7 +79,6 @@ class BaseStore(Capabilities):
         return rows
 
     def holds(self: Statements, key: RunKey, fence: int) -> Steps[bool]:
-        """Whether the attempt with this fence still has its run."""
         rows = yield from self.rows("run", Filter(job=key.job_id, tick=key.scheduled_for))
         return any(row["state"] == "running" and row["fence"] == fence for row in rows)
 
@@ -96,7 +94,6 @@ class BaseStore(Capabilities):
         return found
 
     def named_limits(self: Any, names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
-        """The limits with these names, as far as they exist. By default, this reads all limits."""
         return {name: limit for name, limit in (yield from self.known_limits()).items() if name in names}
 
     @staticmethod
@@ -123,12 +120,10 @@ class BaseStore(Capabilities):
 
     @transaction()
     def handlers(self: Statements, names: Sequence[str] | None = None) -> Steps[dict[str, HandlerRow]]:
-        """Looks announced handlers up by short or full name. Returns the latest announcement of a short name."""
         return (yield from self.known_handlers(names))
 
     @transaction(reads=True)
     def show(self: Statements, job: str, tick: str | None = None, past: int = 20) -> Steps[JobView]:
-        """Everything about a job, or about its run `tick`, with at most `past` ended runs. Raises NotFound."""
         job_id = yield from find_job(self, job)
         which = Filter(job=job_id, tick=tick, limit=None)
         jobs = yield from self.rows("job", which)
@@ -143,7 +138,7 @@ class BaseStore(Capabilities):
         return JobView(job_id, jobs[0] if jobs else None, runs, dead, history, needs)
 
 
-class AllStatements(Statements, Looking, Declaring, Burying, Keys, Waiting, Protocol):
+class AllStatements(Statements, Looking, Declaring, Burying, Keys, Waiting, Watching, Protocol):
     """The statements for all rules in `common`."""
 
 
@@ -154,3 +149,27 @@ class FullStore(BaseStore, AllStatements):
     dead_filters = frozenset(RUN_FILTERS)
     keeps_needs = True
     reacts_to_deaths = True
+
+    @abstractmethod
+    def write_handlers(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
+        """Stores handlers, their queues, and that their apps serve `queues`."""
+
+    @abstractmethod
+    def clashes(self) -> Steps[list[Clash]]:
+        """Handler names that several apps use at present."""
+
+    def announce(self, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Transaction[list[Clash]]:
+        return self._announce(None, handlers, queues)
+
+    def declare(
+        self, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+    ) -> Transaction[list[Clash]]:
+        return self._announce([] if member is None else [member], handlers, queues)
+
+    @transaction()
+    def _announce(
+        self, members: list[int] | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
+    ) -> Steps[list[Clash]]:
+        yield from announce_handlers(self, handlers, members, lambda rows: self.write_handlers(rows, queues))
+        names = {handler.name for handler in handlers}
+        return [clash for clash in (yield from self.clashes()) if clash.handler in names]

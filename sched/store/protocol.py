@@ -86,8 +86,8 @@ class Requests(Protocol):
         The reason is Conflict if the job's key or name belongs to another request, Refused if the submitter lacks the right,
         and NotFound if the submitter named an unknown queue.
 
-        Set `repeated` if an earlier try with the same ids has an unknown outcome. Set `own_transaction` to False if the caller
-        commits later.
+        Set `repeated` if an earlier try with the same ids has an unknown outcome. Jobs that were claimed since are then not stored
+        again. Set `own_transaction` to False if the caller commits later.
         """
 
     def change(self, target: str, change: Change[T]) -> Transaction[T]:
@@ -126,7 +126,7 @@ class DeadSet(Protocol):
     """
 
     def redrive(self, which: DeadFilter, how: Redrive) -> Transaction[DeadResult]:
-        """Runs dead runs again."""
+        """Runs dead runs again. Attempts and losses restart at 0. Errors are kept."""
 
     def discard(self, which: DeadFilter, why: str) -> Transaction[DeadResult]:
         """Moves dead runs to history, with `why` and the error that killed them."""
@@ -136,17 +136,17 @@ class Scheduling(Protocol):
     """From due to dispatched.
 
     Both transactions raise Superseded if the member is no longer live. If a response is lost, the scheduler must join again
-    under a new id.
+    under a new id, and a sweep has the runs published.
     """
 
     def claim(self, member: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
         """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Skips the `closed` queues.
 
-        Runs that have limits are held.
+        Takes at most `limit` in total. Runs that have limits are held.
         """
 
     def fire(self, member: int, limit: int) -> Transaction[Fired]:
-        """Advances due schedules: their ticks become runs or are skipped. Also starts held runs whose limits have room."""
+        """Advances up to `limit` due schedules: their ticks become runs or are skipped. Also starts held runs whose limits have room."""
 
 
 class Working(Protocol):
@@ -162,7 +162,7 @@ class Working(Protocol):
         handlers: Collection[str] | None = None,
         unknown_after: float = 3600.0,
     ) -> Transaction[Begins]:
-        """Begins runs under their dispatch numbers, if the worker has their handler. `handlers` None means all handlers.
+        """Begins runs if the worker has their handler. `refs` are (key, dispatch number), with each key once. `handlers` None means all.
 
         Ends runs that are too late to begin, and runs whose handler no worker has had for `unknown_after` seconds. Raises
         Superseded if the worker is no longer a live member.
@@ -184,8 +184,8 @@ class Working(Protocol):
     ) -> Transaction[set[tuple[RunKey, int]]]:
         """Compares the worker's runs with the store's, and stores progress. Returns the runs that the worker should cancel.
 
-        `executing` are the runs that the worker executes, as (key, fence). If the store gave a `doubtful` run to this worker but the
-        worker does not execute it, the run becomes ready again.
+        `executing` are the runs that the worker executes, as (key, fence). The `doubtful` runs come from a `begin` whose response was
+        lost. If the store gave one to this worker, which does not execute it, the run becomes ready again without spending an attempt.
         """
 
 
@@ -196,7 +196,7 @@ class Membership(Protocol):
         """Adds a process as a live member and returns its new id."""
 
     def beat(self, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Transaction[str | None]:
-        """Records a heartbeat and returns the store's time (RFC 3339, UTC).
+        """Records a heartbeat, and a scheduler's confirmed watermark. Adds the day to `stats`. Returns the store's time (RFC 3339, UTC).
 
         Returns None if the member is no longer live. It must then drop all its work and join under a new id.
         """
@@ -207,7 +207,7 @@ class Membership(Protocol):
         """Ends a membership. Does nothing if it has ended already."""
 
     def identity(self) -> Transaction[str]:
-        """The store's unique and permanent id."""
+        """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
 
 
 class Names(Protocol):
@@ -261,8 +261,11 @@ class Reading(Protocol):
         Includes at most `past` ended runs. Raises NotFound, or Refused if several jobs match.
         """
 
+    def described(self, rows: Sequence[Row]) -> Transaction[list[Row]]:
+        """The rows of a list, with the names or keys of their jobs, and with what holds the held runs."""
+
     def status(self) -> Transaction[StatusView]:
-        """A summary of the whole system."""
+        """A summary of the whole system. Ended runs, lags and the broker's queues come from the figures that members report."""
 
     def checkup(self, seen: int = 0, *, renumber: bool = False) -> Transaction[list[Check]]:
         """Checks the store's health for `rota doctor`. If the schema has another version, returns only the check `store`.
@@ -286,7 +289,7 @@ class Store(Requests, DeadSet, Scheduling, Working, Membership, Names, Duties, R
         """The asyncio twin of `link`."""
 
     def migrate(self) -> str:
-        """Upgrades the schema and returns its version. Idempotent, and safe to run on many hosts at once."""
+        """Upgrades the schema under a lock, and returns its version. Idempotent, and safe to run on many hosts at once."""
 
     def migration_sql(self) -> str:
         """The statements that `migrate` would run on an empty store."""

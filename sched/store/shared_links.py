@@ -88,7 +88,6 @@ class SharedLink:
         self._own = _PerProcess(lambda: (_Links(make), threading.Lock(), threading.Condition()))
 
     def run(self, txn: Transaction[T]) -> T:
-        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         (links, line, freed), began = self._own.get(), time.monotonic()
         if not line.acquire(timeout=self.seconds):
             raise _still_waiting()
@@ -142,7 +141,6 @@ class ThreadedLink:
         self._thread = _PerProcess(lambda: ThreadPoolExecutor(MOST_LINKS, "rota-client"))
 
     async def run(self, txn: Transaction[T]) -> T:
-        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         deadline = time.monotonic() + self._link.seconds
         return await asyncio.wrap_future(self._thread.get().submit(copy_context().run, self._in_time, txn, deadline))
 
@@ -152,7 +150,6 @@ class ThreadedLink:
         return self._link.run(replace(txn, deadline=deadline))
 
     async def close(self) -> None:
-        """Closes the connection of this process. The next `run` opens it again."""
         await asyncio.wrap_future(self._thread.get().submit(self._link.close))
 
 
@@ -165,7 +162,6 @@ class SharedAsyncLink:
         self._own = _PerProcess(lambda: (_Links(make), asyncio.Lock()))
 
     async def run(self, txn: Transaction[T]) -> T:
-        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         (links, line), began = self._own.get(), time.monotonic()
         async with line:  # those in front have earlier deadlines
             while (link := links.take()) is None:

@@ -53,7 +53,7 @@ class Batches:
         return self.client.submit(_call("last"), needs=members, **options).id
 
     def sweep(self) -> None:
-        if ended := [edge for edge in self.house.run(waiters.sweep(self.store, waiters.START)) if edge.ended]:
+        if ended := [edge for edge in self.house.run(waiters.scan(self.store, waiters.START)) if edge.ended]:
             self.house.run(waiters.settle(self.store, ended))
 
     def start(self) -> list[str]:
@@ -103,7 +103,7 @@ def test_the_last_step_starts_once_and_only_after_all_members(batches: Batches) 
     assert batches.start() == []
     assert batches.states(last) == ["succeeded", "running", "succeeded"]
     batches.end("b")
-    seen = batches.house.run(waiters.sweep(batches.store, waiters.START))
+    seen = batches.house.run(waiters.scan(batches.store, waiters.START))
     assert batches.start() == ["last"]
     assert not batches.house.run(waiters.settle(batches.store, seen)).released  # a second scheduler is late
     assert batches.start() == []

@@ -259,7 +259,7 @@ def test_schedulers_share_jobs_and_take_over_from_one_that_leaves(house):
 
 @pytest.mark.shared
 def test_schedules_that_a_dead_scheduler_left_behind_are_found_at_once(house):
-    """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/jobs/scheduler_state.py), they wait a minute."""
+    """Without `self.schedules.lower(START)` in `set_lanes` (sched/store/postgres/jobs/pacing.py), they wait a minute."""
     one, other = house.join(), house.join()
 
     def fired() -> int:
@@ -287,7 +287,7 @@ create trigger deadlock before {} for each row execute function deadlock();
 
 
 def test_a_claim_repeated_after_a_deadlock_returns_all_its_runs(house):
-    """Without `taken` of `SchedulerState` (sched/store/postgres/jobs/scheduler_state.py) the due job waits until it is missed."""
+    """Without `taken` of `SchedulerState` (sched/store/postgres/jobs/pacing.py) the due job waits until it is missed."""
     scheduler, worker = house.join(), house.join("worker")
     again, due = house.job(), house.job()
     house.submit(again)

@@ -182,16 +182,16 @@ async def test_a_scheduler_looks_only_at_the_batches_that_it_dispatches_and_need
         last = client.submit(total.call(), needs=[part.call()])
     running = asyncio.create_task(waiters.run(for_ever))
     await paused.wait()
-    assert link.names == ["sweep"]
+    assert link.names == ["scan"]
     dispatches = house.claim(house.join())
     waiters.dispatched(dispatches)
     (run,) = house.begin(house.join("worker"), *dispatches)
-    await until_async(lambda: link.names.count("look") > 2)
+    await until_async(lambda: link.names.count("poll") > 2)
     house.run(house.store.settle([End(run.key, run.fence, "succeeded")]))
     await until_async(lambda: released)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
-    assert (released, link.names.count("sweep"), link.names[-1]) == ([last.id], 1, "settle")
+    assert (released, link.names.count("scan"), link.names[-1]) == ([last.id], 1, "settle")
 
 
 def test_explain_says_that_a_scheduler_has_yet_to_see_the_end_of_the_members(house):
@@ -211,7 +211,7 @@ def test_the_short_ids_of_a_batch_differ_so_that_a_remedy_names_one_job():
 async def test_a_new_scheduler_finds_all_ends_beyond_the_first_page(house, monkeypatch, large):
     """Another scheduler has dispatched the members, and is gone. With `large=2`, each batch counts as large."""
     monkeypatch.setattr(edges, "PAGE", 4)
-    monkeypatch.setattr(edges.sweep.__wrapped__, "__defaults__", (4,))
+    monkeypatch.setattr(edges.scan.__wrapped__, "__defaults__", (4,))
     monkeypatch.setattr("rota.sched.scheduler.waiters.LARGE", large)
     with closing(Client(house.store)) as client:
         client.submit(total.call(), needs=[(part.call(), after("1h"))] * 9)

@@ -1,33 +1,42 @@
-"""Explains why a job has not run, or what happened to it. Pure: it reads what the store has returned.
+"""Explains why a job has not run, or what happened to it.
 
-This module puts the reasons in order. They come from `live.py`, `upcoming.py` and `ended.py`.
+This module reads the store, and puts the reasons in order. They come from `live.py`, `upcoming.py` and `ended.py`.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import count_text
+from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.client.explain.ended import dead, forgotten, past
 from rota.sched.client.explain.live import of_run
-from rota.sched.client.explain.needs import of_waiter
+from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
 from rota.sched.client.explain.reasons import Reason as Reason
 from rota.sched.client.explain.reasons import trouble
 from rota.sched.client.explain.upcoming import blocked, not_due
+from rota.sched.client.plans import Plan, single
+from rota.sched.client.show import naming, showing
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.job import KEY_SECONDS
+from rota.sched.store.views import JobView
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rota.sched.store.protocol import Store
     from rota.sched.store.status import StatusView
-    from rota.sched.store.views import JobView, Row
+    from rota.sched.store.views import Row
 
 MOST = 5
 """The most live runs that are explained one by one, and the most dead ones."""
+FOLLOWED = 20
+"""An explanation follows this many steps of a chain."""
 _SHARED = ("paused", "no_scheduler", "no_worker", "queue_full")
 """The causes that several runs of a job can share, so that each is named once."""
+
 _FIRST = ("paused", "worker_gone", "no_scheduler", "no_worker", "no_handler", "unknown_argument")
 """The causes that last until someone acts, in the order in which to fix them."""
 
@@ -82,3 +91,41 @@ def _key_used(view: JobView, target: str) -> Iterator[Reason]:
     days = count_text(KEY_SECONDS // 86_400, "day")
     text = f"{target} is the key of job {short(view.id)}, or the name of an ended schedule. For {days}, a submit with a used key returns the first job and stores no other, unless it sets on_conflict."
     yield Reason("key_used", text)
+
+
+def explaining(store: Store, target: str) -> Plan[list[Reason]]:
+    """Explains a job or run. A full id always gets an explanation, even if the store does not know it."""
+    return (yield from examining(store, target))[1]
+
+
+def examining(store: Store, target: str, known: StatusView | None = None) -> Plan[tuple[JobView, list[Reason]]]:
+    """As `explaining`, but also returns the job as it was explained. It reads the status unless that is `known`."""
+    job, tick = yield from naming(store, target)
+    try:
+        view = yield from showing(store, job, tick)
+    except NotFound:
+        span = id_range(job)
+        if tick or span is None or span.low != span.high:
+            raise
+        view = JobView(span.low, None)
+    schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
+    status = known or (yield from single(store.status()))
+    reasons = [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
+    if view.needs and len(view.needs["dead"]) == 1:
+        member = yield from single(store.show(view.needs["dead"][0], None, 1))
+        reasons = [with_dead_member(each, member) for each in reasons]
+    return view, reasons
+
+
+def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:
+    """Explains one member in each open state. For a member that waits itself, it follows one of its members."""
+    found = []
+    for first in view.needs["open"] if view.needs else ():
+        with suppress(NotFound):
+            member = yield from single(store.show(first, None, 1))
+            for _ in range(FOLLOWED):
+                if not (member.needs and member.needs["open"]) or member.needs["dead"] or member.state == "paused":
+                    break
+                member = yield from single(store.show(member.needs["open"][0], None, 1))
+            found.append(of_member(member.id, explain(member, status, member.id)[0]))
+    return found

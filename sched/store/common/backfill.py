@@ -18,26 +18,19 @@ from rota.sched.model import backfill as rules
 from rota.sched.model.backfill import PORTION, UNKNOWN, Backfill, Backfilled
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.states import STATES
-from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.common.changes import Changing
+from rota.sched.store.common.find_job import find_job
 from rota.sched.store.optional import Backfilling
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from rota.sched.model.access import Sender
-    from rota.sched.store.common.changes import StoredJob
-    from rota.sched.store.views import Row, RowKind
+    from rota.sched.store.views import Row
     from rota.sched.timing.schedule import Schedule
 
 
-class Statements(Backfilling, Finding, Protocol):
-    """All that `next_batch` calls. `Changing` documents the others."""
-
-    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]: ...
-
-    def rows(self, kind: RowKind, which: Filter) -> Steps[list[Row]]: ...
-
-    def clock(self) -> Steps[datetime]: ...
+class Statements(Backfilling, Changing, Protocol):
+    """All that `next_batch` calls."""
 
 
 @transaction()

@@ -18,16 +18,14 @@ from typing import TYPE_CHECKING, Protocol
 from rota.sched.base.ids import IdRange
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, replacing
+from rota.sched.store.common.changes import Changing
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rota.sched.model.edits import Cancelled
     from rota.sched.model.job import NewJob
     from rota.sched.store.transaction import Steps
 
 
-class Keys(Protocol):
+class Keys(Changing, Protocol):
     """The statements that a store provides for `take_over`."""
 
     def lock_key(self, job: NewJob) -> Steps[str | None]:
@@ -38,12 +36,6 @@ class Keys(Protocol):
 
     def has_future(self, job_id: str) -> Steps[bool]:
         """Whether a job has not ended: it is scheduled, or has a live run."""
-
-    def jobs_between(self, span: IdRange) -> Steps[Sequence[str]]:
-        """As in `Finding`."""
-
-    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        """As in `Changing`."""
 
     def is_there(self, job_id: str) -> Steps[bool]:
         """Whether a job has not ended, or has a dead run."""

@@ -18,13 +18,13 @@ from rota.sched.handlers.signature import check_args
 from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
-from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.common.changes import Changing
+from rota.sched.store.common.find_job import find_job
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from datetime import datetime
 
-    from rota.sched.model.names import HandlerRow
     from rota.sched.store.transaction import Steps
 
     Write = Callable[[Sequence[RunKey]], Steps[dict[RunKey, datetime]]]
@@ -50,7 +50,7 @@ class DeadRow(NamedTuple):
     spoiled: bool = False
 
 
-class Burying(Finding, Protocol):
+class Burying(Changing, Protocol):
     """The statements that a store provides for redrives and discards."""
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
@@ -67,12 +67,6 @@ class Burying(Finding, Protocol):
 
     def has_queue(self, name: str) -> Steps[bool]:
         """Whether a queue exists."""
-
-    def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
-        """Looks up announced handlers by short or full name. None returns all."""
-
-    def no_such_queue(self, name: str) -> Steps[NotFound]:
-        """The error for an unknown queue. It suggests similar names."""
 
 
 def redrive(store: Burying, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:

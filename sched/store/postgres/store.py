@@ -46,7 +46,7 @@ from rota.sched.store.postgres.jobs import (
 from rota.sched.store.postgres.jobs.base import Base
 from rota.sched.store.postgres.reading import doctor, latest_rows, lists
 from rota.sched.store.postgres.reading.doctor import search_path_checks
-from rota.sched.store.postgres.upkeep import events, housekeeping, members, sweep
+from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, sweep
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Transaction, apart, run_awaited, run_now
 
@@ -152,7 +152,7 @@ class PostgresStore(Base):
     outdated = staticmethod(limits.outdated)
 
     occupied = staticmethod(admission.occupied)
-    lanes = staticmethod(admission.lanes)
+    lanes = staticmethod(admission.held_groups)
     held_between = staticmethod(admission.held_between)
     held_in = staticmethod(admission.held_in)
     withdraw_groups = staticmethod(admission.withdraw_groups)
@@ -177,8 +177,8 @@ class PostgresStore(Base):
     kept_seconds = staticmethod(backfill.kept_seconds)
     add_fills = staticmethod(backfill.add_fills)
 
-    announce = handlers.announce
-    declare = handlers.declare
+    write_handlers = staticmethod(handlers.write_handlers)
+    clashes = staticmethod(handlers.clashes_now)
     announced = staticmethod(handlers.announced)
     write_declarations_of = staticmethod(handlers.write_declarations_of)
     live_workers = staticmethod(handlers.live_workers)
@@ -205,8 +205,13 @@ class PostgresStore(Base):
 
     keep_house = housekeeping.keep_house
 
+    lock_expected = staticmethod(overdue.lock_expected)
+    expecting = staticmethod(overdue.expecting)
+    write_expected = staticmethod(overdue.write_expected)
+    add_overdue_events = staticmethod(overdue.add_overdue_events)
+
     find = lists.find
-    rows = staticmethod(lists.rows)
+    rows = staticmethod(lists.list_rows)
     trends = staticmethod(lists.trends)
     status = lists.status
 
@@ -229,31 +234,25 @@ class PostgresStore(Base):
         self._headroom = Headroom(self.link("headroom"))
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
-        """A new synchronous connection, opened at first use. It gives up a transaction after `seconds`."""
         return Link(self._hosts, purpose, seconds)
 
     def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
-        """The asyncio twin of `link`."""
         return AsyncLink(self._hosts, purpose, seconds)
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
-        """A pool of `size` connections for the transactions of handlers."""
         from rota.sched.store.postgres.connections import engines  # noqa: PLC0415 - importing sqlalchemy takes a quarter of a second
 
         return engines.engine(self._hosts, purpose, size)
 
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
-        """The asyncio twin of `engine`."""
         from rota.sched.store.postgres.connections import engines  # noqa: PLC0415 - as above
 
         return engines.async_engine(self._hosts, purpose, size)
 
     def seal(self, connection: sa.Connection) -> AbstractContextManager[None]:
-        """Keeps a handler from ending the transaction on `connection` (see `forbid_commit.py`)."""
         return seal(connection, self._headroom)
 
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
-        """Runs a transaction inside the caller's open transaction (see `borrowed.py`)."""
         from rota.sched.store.postgres.connections.borrowed import run_on  # noqa: PLC0415 - it imports sqlalchemy, as above
 
         try:
@@ -263,7 +262,6 @@ class PostgresStore(Base):
         return run_on(connection, txn, self.masked_url)
 
     async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
-        """The asyncio twin of `run_on`."""
         from rota.sched.store.postgres.connections.borrowed import run_on_async  # noqa: PLC0415 - as above
 
         try:
@@ -294,7 +292,6 @@ class PostgresStore(Base):
         apart(self, make_history())
 
     def drive(self, connection: sa.Connection, txn: Transaction[T]) -> T:
-        """Runs a transaction's statements inside the transaction that is open on `connection`."""
         if not connection.in_transaction():
             connection.begin()
         try:
@@ -307,7 +304,6 @@ class PostgresStore(Base):
             raise Unreachable(_NO_DAY) from error
 
     async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
-        """The asyncio twin of `drive`."""
         if not connection.in_transaction():
             await connection.begin()
         assert connection.sync_connection is not None
@@ -332,34 +328,29 @@ class PostgresStore(Base):
 
     @staticmethod
     def between_runs(connection: sa.Connection) -> list[Write]:
-        """The statements that undo what the writes of one run in a group have done to the session."""
         from rota.sched.store.postgres.connections import user_writes  # noqa: PLC0415 - as above
 
         return user_writes.between_runs(connection)
 
     @staticmethod
     def execute_writes(connection: sa.Connection, writes: Sequence[Write]) -> None:
-        """Executes the statements of `ctx.write` in order. Raises WriteFailed."""
         from rota.sched.store.postgres.connections import user_writes  # noqa: PLC0415 - as above
 
         user_writes.execute_all(connection, writes)
 
     @staticmethod
     def is_contention(error: BaseException) -> bool:
-        """Whether another transaction was in the way."""
         return any(isinstance(cause, _CONTENDED) for cause in causes(error))
 
     @staticmethod
     def outages(
         connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
     ) -> AbstractContextManager[None]:
-        """Raises Unreachable if an error in the block was caused by an outage of the store (see `outages.py`)."""
         from rota.sched.store.postgres.connections.outages import outages  # noqa: PLC0415 - it imports sqlalchemy, as above
 
         return outages(connection, error)
 
     def migrate(self) -> str:
-        """Upgrades the schema under a lock and returns its version. Idempotent."""
         from rota.sched.store.postgres.migrate import upgrade  # noqa: PLC0415 - as above
 
         version = upgrade(self.url)
@@ -368,19 +359,16 @@ class PostgresStore(Base):
         return version
 
     def side_effects(self) -> list[Check]:
-        """Warnings about what Rota's schema does to the user's own tables."""
         with closing(self.link("migrate")) as link:
             return link.run(Transaction("search_path", search_path_checks, pinned=False, reads=True))
 
     @staticmethod
     def migration_sql() -> str:
-        """The statements that `migrate` would run on an empty database."""
         from rota.sched.store.postgres.migrate import upgrade_sql  # noqa: PLC0415 - as above
 
         return upgrade_sql()
 
     def close(self) -> None:
-        """Closes the store's own connection, if it has one. Callers close the links and engines that they opened."""
         self._headroom.close()
 
 

@@ -12,7 +12,7 @@ from rota.sched.model.run import Run
 from rota.sched.model.states import is_pending, is_under_way, states_that, takes_slot
 from rota.sched.store.common.limits.find_turns import look
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import portions
+from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.sql.held import unless_paused
 from rota.sched.store.sql.limits import gates_of
 from rota.sched.store.sql.on_conflict import replacements, without_replaced
@@ -38,7 +38,7 @@ _PUBLISHED = sa.and_(_r.state.in_(states_that(takes_slot)), _r.ready_at.is_(None
 _SLOTS = sa.select(_r.limits, _r.state, sa.func.count(), sa.func.max(_r.claimed_at)).group_by(_r.limits, _r.state)
 _SLOTS = _SLOTS.where(_r.limits.is_not(None), _PUBLISHED)
 _GROUPS = sa.select(_r.limits, sa.func.count(), sa.func.min(_r.due_at)).where(_r.state == "held").group_by(_r.limits)
-_GROUPS_IN = _GROUPS.where(_r.limits.in_(sa.bindparam("gates", expanding=True)))
+_GROUPS_IN = _GROUPS.where(_r.limits.in_(KEYS))
 _ANY_HELD = sa.select(_r.state).where(_r.state == "held").limit(1)
 _ROWS = 200
 """`held_between` reads this many index entries at a time, and then jumps to the next group."""
@@ -74,7 +74,7 @@ def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
     return min(most, (yield Query(held))[0][0])
 
 
-def lanes(most: int) -> Steps[list[HeldGroup]]:
+def held_groups(most: int) -> Steps[list[HeldGroup]]:
     return [HeldGroup(limits, min(most, held), since) for limits, held, since in (yield Query(_GROUPS))]
 
 
@@ -89,9 +89,7 @@ def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
 
 
 def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
-    rows = []
-    for some in portions(gates):
-        rows += yield Query(_GROUPS_IN, {"gates": some})
+    rows = yield from in_portions(_GROUPS_IN, gates)
     return [HeldGroup(limits, min(most, held), since) for limits, held, since in rows]
 
 

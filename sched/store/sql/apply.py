@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import Delete, portions
+from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.changes import cancel_job
 from rota.sched.store.transaction import Query, Steps
 
@@ -26,8 +26,7 @@ def declarations(names: Sequence[str]) -> Steps[dict[str, str]]:
 
 def write_declarations(texts: Mapping[str, str]) -> Steps[None]:
     by_id = {t.applied_id(name): text for name, text in texts.items()}
-    for ids in portions(by_id):
-        yield Query(Delete(t.applied_schedule).where(t.applied_schedule.c.id.in_(ids)))
+    yield from in_portions(Delete(t.applied_schedule).where(t.applied_schedule.c.id.in_(KEYS)), by_id)
     yield Query(sa.insert(t.applied_schedule), [{"id": id_, "memories": text} for id_, text in by_id.items()])
 
 
@@ -41,8 +40,5 @@ def end_schedule(store: Base, job_id: str, why: str) -> Steps[bool]:
 
 def _read(column: sa.Column[Any], id_of: Callable[[str], str], names: Sequence[str]) -> Steps[dict[str, str]]:
     by_id = {id_of(name): name for name in names}
-    found: dict[str, str] = {}
-    for ids in portions(by_id):
-        rows = yield Query(sa.select(column.table.c.id, column).where(column.table.c.id.in_(ids)))
-        found |= {by_id[id_]: value for id_, value in rows}
-    return found
+    rows = yield from in_portions(sa.select(column.table.c.id, column).where(column.table.c.id.in_(KEYS)), by_id)
+    return {by_id[id_]: value for id_, value in rows}

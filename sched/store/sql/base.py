@@ -13,7 +13,6 @@ from rota.sched.base.errors import Superseded
 from rota.sched.model.run import Run
 from rota.sched.store.base import FullStore
 from rota.sched.store.common.limits.find_turns import Bookmarks
-from rota.sched.store.common.overdue import Watching
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
 from rota.sched.store.transaction import Query, Steps
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
 
     from rota.sched.base.ids import RunKey
+    from rota.sched.store.protocol import AsyncLink
 
 CLOCKS = {
     "mysql": "select utc_timestamp(6)",
@@ -52,7 +52,7 @@ _INSERT = sa.insert(t.run)
 _ADD_EVENTS = sa.insert(t.event)
 
 
-class Base(FullStore, Watching):
+class Base(FullStore):
     """The SQL store as its parts see it."""
 
     dialect: str
@@ -122,6 +122,9 @@ class Base(FullStore, Watching):
             numbers = yield from Base.numbers(len(dead))
             yield Query(_ADD_EVENTS, [_death(run, number) for run, number in zip(dead, numbers, strict=True)])
             yield from self.react(dead)
+
+    @abstractmethod
+    def async_link(self, purpose: str) -> AsyncLink: ...
 
     @abstractmethod
     def react(self, dead: Sequence[Run]) -> Steps[None]:

@@ -22,6 +22,7 @@ S = TypeVar("S", bound=sa.Select[Any])
 
 MOST_KEYS = 250
 """The most keys in one statement. SQLite limits the number of parameters, and MariaDB turns a long list into a join."""
+KEYS: Any = sa.bindparam("keys", expanding=True)
 _HINT = "FORCE INDEX (PRIMARY)"
 
 
@@ -60,3 +61,11 @@ def insert_missing(table: sa.Table, rows: Sequence[dict[str, Any]]) -> Steps[Non
     empty = {c.name: c.type.python_type() for c in table.c if not c.nullable}
     key = table.primary_key.columns[0]
     yield Query(mysql.insert(table).on_duplicate_key_update({key.name: key}), [empty | row for row in rows])
+
+
+def in_portions(statement: sa.Executable, keys: Iterable[Any]) -> Steps[list[Any]]:
+    """The rows of a statement that has the parameter KEYS."""
+    rows = []
+    for some in portions(keys):
+        rows += yield Query(statement, {"keys": some})
+    return rows

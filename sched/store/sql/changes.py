@@ -1,4 +1,4 @@
-"""Users' changes to jobs, runs and queues in the SQL store (`sched/store/common/changes.py`)."""
+"""Users' changes to jobs, runs and queues in the SQL store (`sched/store/common/changes`)."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from rota.sched.model.run import Run, claimed
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, next_starts
-from rota.sched.store.sql.by_primary_key import Delete, portions
+from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.limits import hold
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
@@ -39,7 +39,7 @@ DUE = DUE.order_by(_j.next_run_at).limit(_LIMIT)
 _DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.recurring).with_for_update(skip_locked=True)
 _READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
-_CLAIMED = Delete(t.job).where(_j.id.in_(sa.bindparam("ids", expanding=True)))
+_CLAIMED = Delete(t.job).where(_j.id.in_(KEYS))
 
 
 @lru_cache(maxsize=100)
@@ -102,8 +102,7 @@ def _claim_jobs(store: Base, queue: str, now: str, limit: int) -> Steps[list[Run
     rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
     if not rows:
         return []
-    for ids in portions(row.id for row in rows):
-        yield Query(_CLAIMED, {"ids": ids})
+    yield from in_portions(_CLAIMED, (row.id for row in rows))
     return (yield from store.add([claimed(row, row.scheduled_for, row.next_run_at, now) for row in rows]))
 
 

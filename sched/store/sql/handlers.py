@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, unknown
-from rota.sched.store.common.limits.declarations import announce_handlers
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import insert_missing
 from rota.sched.store.sql.drivers import MYSQL
@@ -48,28 +47,7 @@ def add_queues_apart(store: Base, names: Collection[str]) -> Steps[bool]:
     return not missing or bool(apart(store, transaction()(add_queues)(store, missing)))
 
 
-@transaction()
-def announce(store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
-    """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
-    return (yield from _announce(store, handlers, queues, None))
-
-
-@transaction()
-def declare(
-    store: Base, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
-) -> Steps[list[Clash]]:
-    return (yield from _announce(store, handlers, queues, [] if member is None else [member]))
-
-
-def _announce(
-    store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
-) -> Steps[list[Clash]]:
-    yield from announce_handlers(store, handlers, members, lambda rows: _write_handlers(store, rows, queues))
-    names = {h.name for h in handlers}
-    return [clash for clash in (yield from current_clashes(store)) if clash.handler in names]
-
-
-def _write_handlers(store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
+def write_handlers(store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
     now = yield from store.now()
     yield from add_queues(store, {*queues, *(h.queue for h in handlers)})
     rows = [
@@ -92,10 +70,6 @@ def _write_handlers(store: Base, handlers: Sequence[HandlerRow], queues: Sequenc
             yield Query(sa.insert(table), new)
 
 
-def announced(names: Sequence[str] | None) -> Steps[list[Announced]]:
-    return (yield from _announced_since("", names))
-
-
 def write_declarations_of(row: Announced) -> Steps[None]:
     mine = (t.handler.c.name == row.name, t.handler.c.app == row.app)
     yield Query(
@@ -111,16 +85,15 @@ def live_workers() -> Steps[list[int]]:
 
 
 def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
-    return latest((yield from _announced_since("")), names)
+    return latest((yield from announced(None)), names)
 
 
-def current_clashes(store: Base) -> Steps[list[Clash]]:
-    """Handler names that several apps use at present."""
+def clashes_now(store: Base) -> Steps[list[Clash]]:
     since = shifted((yield from store.now()), -LATELY.total_seconds())
-    return clashes((yield from _announced_since(since)))
+    return clashes((yield from announced(None, since)))
 
 
-def _announced_since(since: str, names: Sequence[str] | None = None) -> Steps[list[Announced]]:
+def announced(names: Sequence[str] | None, since: str = "") -> Steps[list[Announced]]:
     """The handlers that apps have announced since then, the latest first."""
     queues, h = (yield from served(since)), t.handler.c
     named = [] if names is None else [h.name.in_(names)]

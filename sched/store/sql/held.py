@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
@@ -12,7 +12,7 @@ from rota.sched.model.limits.held import NO_QUEUE, with_queue
 from rota.sched.model.run import expiry
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import Base
-from rota.sched.store.sql.by_primary_key import portions
+from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -22,9 +22,7 @@ if TYPE_CHECKING:
     from rota.sched.model.run import Run
 
 _j, _r = t.job.c, t.run.c
-_PAUSED = sa.select(_j.id, _j.paused_at).where(
-    _j.id.in_(sa.bindparam("ids", expanding=True)), _j.paused_by.is_not(None)
-)
+_PAUSED = sa.select(_j.id, _j.paused_at).where(_j.id.in_(KEYS), _j.paused_by.is_not(None))
 
 
 def lock_unpublished(store: Base, job_id: str) -> Steps[list[str]]:
@@ -72,12 +70,10 @@ def unless_paused(admitted: Sequence[Run]) -> Steps[list[Run]]:
 
     A change that has locked the schedule may be a resume which has not seen the run. The run then only waits for another turn.
     """
-    since: dict[str, Any] = {}
-    for ids in portions({run.job_id for run in admitted}):
-        since |= dict((yield Query(_PAUSED, {"ids": ids})))
+    since = dict((yield from in_portions(_PAUSED, {run.job_id for run in admitted})))
     stopped = {run.key: run for run in admitted if run.due_at < (since.get(run.job_id) or "")}
     if stopped:
-        locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"ids": sorted(since)})))
+        locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
         sure = [run for run in stopped.values() if run.job_id in locked]
         yield from Base.replace_rows([run.held(with_queue(json.loads(str(run.limits)), NO_QUEUE)) for run in sure])
     return [run for run in admitted if run.key not in stopped]

@@ -31,10 +31,6 @@ MEMBER_SECONDS = 2 * 86_400.0
 
 
 async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
-    """Corrects stored times, finds overdue schedules, and drops old history, expired keys and unused queues.
-
-    Returns log lines.
-    """
     lines = [*await link.run(follow_clock(store)), *await link.run(check_expected(store))]
     unused = await link.run(_unused(store))
     gone = await link.run(_forget_queues(store, await drop(unused))) if unused else []

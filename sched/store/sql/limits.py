@@ -16,7 +16,7 @@ from rota.sched.model.run import Run
 from rota.sched.model.states import is_admitted, states_that
 from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import portions
+from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 
 _j, _r = t.job.c, t.run.c
 _LIMITS = sa.select(t.limit.c.name, t.limit.c.rules)
-_NAMED = _LIMITS.where(t.limit.c.name.in_(sa.bindparam("names", expanding=True)))
+_NAMED = _LIMITS.where(t.limit.c.name.in_(KEYS))
 _OPTIONS = sa.select(t.handler.c.name, t.handler.c.options, t.handler.c.declarations)
-_OPTIONS = _OPTIONS.where(t.handler.c.name.in_(sa.bindparam("names", expanding=True)))
+_OPTIONS = _OPTIONS.where(t.handler.c.name.in_(KEYS))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
 _HAS_MESSAGE = sa.or_(_r.ready_at.is_(None), _r.dispatch != 0)
 """A run that has lost its worker waits for a scheduler, but the broker can still deliver its message."""
-_IN_TURNS = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
-_IN_TURNS = _IN_TURNS.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
+_ALONE = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
+_ALONE = _ALONE.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
 """Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
 _HELD = sa.select(*t.RUN).where(_r.state == "held")
 
@@ -55,9 +55,7 @@ def known_limits() -> Steps[dict[str, StoredLimit]]:
 
 
 def named_limits(names: Collection[str]) -> Steps[dict[str, StoredLimit]]:
-    rows = []
-    for some in portions(names):
-        rows += yield Query(_NAMED, {"names": some})
+    rows = yield from in_portions(_NAMED, names)
     return {name: StoredLimit(name, **json.loads(rules)) for name, rules in rows}
 
 
@@ -65,10 +63,9 @@ def limits_of(store: Base, runs: Iterable[Any]) -> Steps[Callable[[Any], list[St
     """Reads the limits that these runs or jobs may have. Returns a function that gives them for each."""
     kinds = {(run.queue, run.handler, run.tenant) for run in runs}
     declared: defaultdict[str, set[str]] = defaultdict(set)
-    for some in portions({handler for _, handler, _ in kinds}):
-        for handler, options, versions in (yield Query(_OPTIONS, {"names": some})):
-            found = json.loads(versions or f"[{options}]")
-            declared[handler] |= {each["limit"]["name"] for each in found if each.get("limit")}
+    for handler, options, versions in (yield from in_portions(_OPTIONS, {handler for _, handler, _ in kinds})):
+        found = json.loads(versions or f"[{options}]")
+        declared[handler] |= {each["limit"]["name"] for each in found if each.get("limit")}
     names = {(q, handler, tenant): [*declared[handler], *place_limits(q, tenant)] for q, handler, tenant in kinds}
     known = yield from store.named_limits({name for some in names.values() for name in some})
     return lambda run: [known[name] for name in names[run.queue, run.handler, run.tenant] if name in known]
@@ -153,6 +150,6 @@ def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> 
     schedules: dict[str, str] = dict((yield Query(_SCHEDULES, {"ids": sorted({run.job_id for run in runs})})))
     alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
     if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
-        alone |= {job for (job,) in (yield Query(_IN_TURNS, {"ids": sorted(ended)}))}
+        alone |= {job for (job,) in (yield Query(_ALONE, {"ids": sorted(ended)}))}
     own = {run.key for run in runs if run.job_id in ended and is_alone(run)}
     return {run.key: gates(limits(run), run, alone=run.job_id in alone or run.key in own) for run in runs}

@@ -1,10 +1,10 @@
 """Links to an SQL database. All are synchronous underneath, and an `AsyncLink` runs its transactions in a thread.
 
-SQLite has one writer at a time. So the links of a process take turns with a lock, which is faster than SQLite's own polling.
-If another process or a handler's transaction has locked the file, a link gives up its turn and tries again.
+SQLite has one writer at a time. So the links of a process share a lock, which is faster than SQLite's own polling.
+If another process or a handler's transaction has locked the file, a link releases that lock and tries again.
 
 An SQLite connection must not be open during a fork. The child would believe that it holds its parent's file locks, and
-could write to a log that the parent has deleted. So a fork waits for the turn, and closes the connections of all links.
+could write to a log that the parent has deleted. So a fork waits for the lock, and closes the connections of all links.
 """
 
 from __future__ import annotations
@@ -132,20 +132,20 @@ def leave_read_only(engine: sa.Engine) -> None:
             context.is_disconnect = True
 
 
-_TURN = threading.RLock()
+_SQLITE_LOCK = threading.RLock()
 """A link holds this lock while it uses SQLite."""
 _OPEN: weakref.WeakSet[Link] = weakref.WeakSet()
 """The links that have opened an SQLite file."""
 
 
 def _before_fork() -> None:
-    _TURN.acquire()
+    _SQLITE_LOCK.acquire()
     while _OPEN:
         _OPEN.pop().close()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_before_fork, after_in_parent=_TURN.release, after_in_child=_TURN.release)
+    os.register_at_fork(before=_before_fork, after_in_parent=_SQLITE_LOCK.release, after_in_child=_SQLITE_LOCK.release)
 
 
 class Link:
@@ -161,25 +161,24 @@ class Link:
         """The driver's connection under `_connection`, if SQLAlchemy's pool does not own it."""
 
     def run(self, txn: Transaction[T]) -> T:
-        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         if (self._engine.url.database, threading.get_ident()) in _WRITERS:
             raise UsageError(
                 "this thread has a transaction open in the SQLite store, for which any other connection would wait: "
                 "pass its connection along, or do this before or after it"
             )
         deadline = min(txn.deadline, time.monotonic() + self.seconds)
-        return self._in_turn(txn, deadline) if self._sqlite else self._run(txn, deadline)
+        return self._when_free(txn, deadline) if self._sqlite else self._run(txn, deadline)
 
-    def _in_turn(self, txn: Transaction[T], deadline: float) -> T:
+    def _when_free(self, txn: Transaction[T], deadline: float) -> T:
         """Runs a transaction as soon as the SQLite file is free."""
         pause = 0.001
-        while (left := deadline - time.monotonic()) > 0 and _TURN.acquire(timeout=left):
+        while (left := deadline - time.monotonic()) > 0 and _SQLITE_LOCK.acquire(timeout=left):
             try:
                 return self._run(txn, deadline)
             except _LockedError:
                 pause = min(2 * pause, 0.05)
             finally:
-                _TURN.release()
+                _SQLITE_LOCK.release()
             time.sleep(pause)
         raise _late(f"the store was busy for {self.seconds:g} s (database is locked): is a transaction kept open?")
 
@@ -225,8 +224,7 @@ class Link:
         return self._connection
 
     def close(self) -> None:
-        """Closes the connection. The next `run` opens it again."""
-        with _TURN if self._sqlite else nullcontext(), suppress(exc.DBAPIError):
+        with _SQLITE_LOCK if self._sqlite else nullcontext(), suppress(exc.DBAPIError):
             connection, self._connection = self._connection, None
             detached, self._detached = self._detached, None
             if connection is None:
@@ -256,13 +254,11 @@ class AsyncLink:
         self._thread: ThreadPoolExecutor | None = None
 
     async def run(self, txn: Transaction[T]) -> T:
-        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         self._thread = self._thread or ThreadPoolExecutor(1, "store")
         txn = replace(txn, deadline=time.monotonic() + self._link.seconds)  # the wait for the thread counts
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._link.run, txn)
 
     async def close(self) -> None:
-        """Closes the connection. The next `run` opens it again."""
         thread, self._thread = self._thread, None
         if thread is not None:
             await asyncio.get_running_loop().run_in_executor(thread, self._link.close)

@@ -37,7 +37,6 @@ def figures() -> Steps[list[Mapping[str, Any]]]:
 
 @transaction()
 def beat(store: Base, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
-    """Records a heartbeat and returns the store's time. Returns None if the member is no longer live."""
     now = yield from store.now()
     return now if (yield from _report(member, now, stats, watermark, beat_at=now)) else None
 
@@ -68,7 +67,6 @@ def _report(
 
 @transaction()
 def identity() -> Steps[str]:
-    """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
     ((identity, version),) = yield Query(sa.select(t.store.c.id, t.store.c.version))
     if remedy := t.remedy_for(version):
         raise NotMigrated(f"the store has schema {version}, and this version of Rota needs {t.VERSION}; {remedy}")

@@ -9,7 +9,7 @@ from rota.sched.model.edits import Cancel
 from rota.sched.model.job import NewJob, replacing
 from rota.sched.model.states import is_pending
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import portions
+from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -19,15 +19,12 @@ if TYPE_CHECKING:
     from rota.sched.model.run import Run
 
 LIVE_OR_DEAD = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
-_MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(sa.bindparam("ids", expanding=True)))
+_MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(KEYS))
 
 
 def replacements(jobs: Iterable[str]) -> Steps[dict[str, str]]:
     """Those of these jobs that are replaced, each with its replacement."""
-    found: dict[str, str] = {}
-    for some in portions(set(jobs)):
-        found |= dict((yield Query(_MARKS, {"ids": some})))
-    return found
+    return dict((yield from in_portions(_MARKS, set(jobs))))
 
 
 def without_replaced(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:

@@ -22,7 +22,6 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.handlers import current_clashes
 from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.overdue import EXPECTING
 from rota.sched.store.sql.redrive import chosen, passes
@@ -54,7 +53,6 @@ _PAGED = {
 
 @transaction(reads=True)
 def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
-    """Lists rows of one kind. Raises NotFound for an unknown job or day."""
     if kind == "day":
         return Page((yield from _days(store)))
     if which.job is not None:
@@ -181,7 +179,6 @@ def _page(store: Base, day: str, after: str) -> Steps[Page]:
 
 @transaction(reads=True)
 def trends(store: Base, part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
-    """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
     now, m = (yield from store.now()), t.member.c
     lived = sa.or_(m.state == "live", m.ended_at >= shifted(now, -seconds))
     rows = yield Query(sa.select(m.trends).where(m.kind == "worker", lived))
@@ -190,7 +187,6 @@ def trends(store: Base, part: str, seconds: float) -> Steps[tuple[str, list[Mapp
 
 @transaction(reads=True)
 def status(store: Base) -> Steps[StatusView]:
-    """The status summary. Ended runs, lags and the broker's queues come from the figures that members report."""
     now, m, j, r = (yield from store.now()), t.member.c, t.job.c, t.run.c
     members = []
     rows: list[Any] = yield Query(
@@ -241,7 +237,7 @@ def status(store: Base) -> Steps[StatusView]:
         deaths=last,
         days=days,
         keep=keep,
-        clashes=(yield from current_clashes(store)),
+        clashes=(yield from store.clashes()),
         limits=(yield from limits_in_use(store)),
     )
 
@@ -261,7 +257,7 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
         text += f", without the migrations of version {__version__}: {', '.join(missing)}"
         schema = Check("store", "warning", text, "run `rota migrate`")
     checks = [schema, Check("history", "warning" if late else "ok", text_, "run a scheduler")]
-    checks += [event_check((yield from store.events().steps())), *clash_checks((yield from current_clashes(store)))]
+    checks += [event_check((yield from store.events().steps())), *clash_checks((yield from store.clashes()))]
     return [*checks, (yield from _check_numbers(seen, renumber=renumber))]
 
 

@@ -62,7 +62,6 @@ class SandboxStore(SqlStore):
         return self._pending[connection].add(txn)
 
     async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
-        """The asyncio twin of `run_on`."""
         given: Any = connection() if _is(connection, async_scoped_session) else connection  # type: ignore[operator]
         if _is(given, AsyncEngine, *_BLOCKING) or _is_none(given):
             return await super().arun_on(given, txn)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 from contextlib import contextmanager
 from functools import cached_property
@@ -33,6 +32,7 @@ from rota.sched.store.sql import (
     limits,
     members,
     needs,
+    notifications,
     on_conflict,
     overdue,
     reading,
@@ -59,7 +59,6 @@ from rota.sched.store.sql.link import (
     translated,
 )
 from rota.sched.store.sql.migrate import creation_sql, upgrade
-from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.user_writes import Write
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
@@ -80,25 +79,6 @@ _ONE_ROW = (
     "select (select 1 union all select 1 from information_schema.user_variables where variable_value is not null)"
 )
 _NO_VARIABLES = SqlText(_ONE_ROW, (_ONE_ROW,), ())
-
-LISTEN_SECONDS = 0.1
-"""The interval at which a process looks for changes by other processes in SQLite."""
-
-_VERSION = sa.text("pragma data_version")
-_ASKED = sa.select(t.run.c.job_id).where(t.run.c.state == "running", t.run.c.cancel_requested)
-
-
-@transaction()
-def _version() -> Steps[int]:
-    """A number that changes when another connection writes to the SQLite file."""
-    ((version,),) = yield Query(_VERSION)
-    return int(version)
-
-
-@transaction()
-def _asked() -> Steps[set[str]]:
-    """The jobs whose running runs should stop."""
-    return {job_id for (job_id,) in (yield Query(_ASKED))}
 
 
 class SqlStore(Base):
@@ -170,13 +150,15 @@ class SqlStore(Base):
 
     claim = claim.claim
 
+    listen = notifications.listen
+
     fire = fire_schedules.fire
     settle_ticks = fire_schedules.settle_ticks
 
     occupied = staticmethod(admission.occupied)
     free_jobs = admission.free_jobs
     ahead = staticmethod(admission.ahead)
-    lanes = staticmethod(admission.lanes)
+    lanes = staticmethod(admission.held_groups)
     held_between = staticmethod(admission.held_between)
     held_in = staticmethod(admission.held_in)
     withdraw_groups = admission.withdraw_groups
@@ -210,8 +192,8 @@ class SqlStore(Base):
     kept_seconds = staticmethod(backfill.kept_seconds)
     add_fills = backfill.add_fills
 
-    announce = handlers.announce
-    declare = handlers.declare
+    write_handlers = handlers.write_handlers
+    clashes = handlers.clashes_now
     announced = staticmethod(handlers.announced)
     write_declarations_of = staticmethod(handlers.write_declarations_of)
     live_workers = staticmethod(handlers.live_workers)
@@ -278,37 +260,13 @@ class SqlStore(Base):
         return self._prepared(self._create(sa.create_engine, options | more | {"poolclass": sa.NullPool}))
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
-        """A new connection, opened at first use. It gives up a transaction after `seconds`."""
         del purpose
         return Link(self._link_engine, seconds)
 
     def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
-        """The asyncio twin of `link`."""
         return AsyncLink(self.link(purpose, seconds))
 
-    async def listen(self, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
-        """Looks for changes by other processes, if the database is SQLite.
-
-        With other databases, schedulers look for due jobs once a second, and workers for cancel requests at each heartbeat.
-        """
-        if self.dialect != "sqlite":
-            return
-        link, version, known = self.async_link("listen"), 0, set[str]()
-        try:
-            while True:
-                await asyncio.sleep(LISTEN_SECONDS)
-                before, version = version, await link.run(_version())
-                if version != before:
-                    wake()
-                    asked = await link.run(_asked())
-                    for job_id in asked - known:
-                        cancelled(job_id)
-                    known = asked
-        finally:
-            await link.close()
-
     def engine(self, purpose: str, size: int) -> sa.Engine:
-        """A pool of `size` connections for the transactions of handlers."""
         del purpose
         engine = self._prepared(self._create(sa.create_engine, self._pool(size)))
         if self.dialect == "sqlite":
@@ -316,7 +274,6 @@ class SqlStore(Base):
         return engine
 
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
-        """The asyncio twin of `engine`."""
         del purpose
         engine = self._create(create_async_engine, self._pool(size))
         self._prepared(engine.sync_engine)
@@ -373,7 +330,6 @@ class SqlStore(Base):
         cursor.close()
 
     def close(self) -> None:
-        """Closes the store's own connection, if it has one. Callers close the links and engines that they opened."""
         if "_engine" in vars(self):
             self._engine.dispose()
 
@@ -383,11 +339,9 @@ class SqlStore(Base):
     is_contention = staticmethod(is_contention)
 
     def run_on(self, connection: object, txn: Transaction[T]) -> T:
-        """Runs a transaction inside the caller's open transaction, and commits nothing."""
         return run_on(connection, txn, self.masked_url)
 
     async def arun_on(self, connection: object, txn: Transaction[T]) -> T:
-        """The asyncio twin of `run_on`."""
         return await run_on_async(connection, txn, self.masked_url)
 
     def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
@@ -404,11 +358,9 @@ class SqlStore(Base):
 
     @staticmethod
     def drive(connection: sa.Connection, txn: Transaction[T]) -> T:
-        """Runs a transaction's statements inside the transaction that is open on `connection`."""
         return drive(connection, txn.steps())
 
     async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
-        """The asyncio twin of `drive`."""
         return await connection.run_sync(self.drive, txn)
 
     def complete(self, connection: sa.Connection, ends: Sequence[End], patience: Patience) -> dict[RunKey, Standing]:
@@ -423,7 +375,6 @@ class SqlStore(Base):
     def outages(
         connection: sa.Connection | AsyncConnection | None = None, error: BaseException | None = None
     ) -> Iterator[None]:
-        """Raises Unreachable if an error in the block was caused by an outage of the store."""
         lost = connection is not None and connection.invalidated  # or `error` comes from another database
         try:
             yield
@@ -437,13 +388,11 @@ class SqlStore(Base):
     # The schema.
 
     def migrate(self) -> str:
-        """Creates or upgrades the schema under a lock, and returns its version. Idempotent."""
         with translated():
             upgrade(self._engine)
         return str(t.VERSION)
 
     def migration_sql(self) -> str:
-        """The statements that `migrate` would run on an empty store."""
         return creation_sql(self._engine)
 
 

@@ -22,10 +22,6 @@ if TYPE_CHECKING:
 
 @transaction()
 def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
-    """Declares members dead that sent no heartbeat for `lease` seconds, and recovers runs that lost their worker or message.
-
-    If the last sweep was more than a lease ago, all live members get a new lease.
-    """
     ((swept, scanned),) = yield Query(sa.select(t.store.c.swept_at, t.store.c.scanned_at).with_for_update())
     now, m = (yield from store.now()), t.member.c
     gap = abs(seconds_between(swept, now)) if swept else lease + 1

@@ -87,18 +87,17 @@ def limits_in_use(store: Admitting) -> Steps[list[Row]]:
 
 
 def add_waits(store: Admitting, runs: Iterable[Row]) -> Steps[None]:
-    """Adds `waits` to held runs: the limit that holds them, why, all limits that do, and how many runs are ahead."""
-    for run in runs:
-        if run["state"] == "held":
-            limits, due_at = json.dumps(run["limits"], ensure_ascii=False), run["due_at"]
-            known, now = (yield from limits_of(store, [limits])), (yield from store.clock())
-            found = held_by(known, (yield from store.occupied()), HeldGroup(limits, 1, due_at), now)
-            run["waits"] = {**found, "ahead": (yield from store.ahead(limits, due_at, COUNTED))}
-            yield from _name_replaced(store, run)
+    """Like `add_causes` for the held runs among these, and also counts the runs that are `ahead` of each."""
+    held = [run for run in runs if run["state"] == "held"]
+    yield from add_causes(store, held)
+    for run in held:
+        run["waits"]["ahead"] = yield from store.ahead(
+            json.dumps(run["limits"], ensure_ascii=False), run["due_at"], COUNTED
+        )
 
 
 def add_causes(store: Admitting, held: list[Row]) -> Steps[None]:
-    """Like `add_waits` for a list of held runs. It reads the limits once, and does not count the runs ahead."""
+    """Adds `waits` to held runs: the limit that holds them, why, and all limits that do."""
     if not held:
         return
     texts = [json.dumps(run["limits"], ensure_ascii=False) for run in held]

@@ -1,12 +1,12 @@
 """One look at held runs, whose cost does not depend on the number of keys, tenants or limits.
 
 The index of held runs sorts them by their gates, so the groups with the same queue and the same first limit are neighbours: a
-*family*. The first limits of tenants count as one, and so do those of jobs. A look finds the families, and skips those whose
-queue or limit has no room. The families of one limit form its line. If a line is long, the look reads only the window after the
+*section*. The first limits of tenants count as one, and so do those of jobs. A look finds the sections, and skips those whose
+queue or limit has no room. The sections of one limit form its line. If a line is long, the look reads only the window after the
 latest turn, whose place all schedulers share in the state of the limit.
 
-If few keys of a window can start, the next look reads the next window, and so sweeps the line. Meanwhile the room goes to groups that
-have lately arrived or started, so that a healthy key does not wait for a sweep over thousands of paused ones.
+If few keys of a window can start, the next look reads the next window, and so scans the line. Meanwhile the room goes to groups that
+have lately arrived or started, so that a healthy key does not wait for a scan over thousands of paused ones.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
 
 WINDOW = 100
 """The most groups of a line that one look reads."""
-SWEEP = 0.05
+SCAN_PAUSE = 0.05
 """The pause before the next window, in seconds, if most keys of a window could not start."""
-BUSY_SWEEP = 0.25
+BUSY_SCAN_PAUSE = 0.25
 """The same while the scheduler has a backlog of other jobs, which would otherwise lose a sixth of their rate."""
 _CHUNK = 20
-"""The number of groups that a look reads at once while it finds the families."""
+"""The number of groups that a look reads at once while it finds the sections."""
 _RECENT = 50
 """A scheduler remembers this many groups that have arrived, and as many that have started."""
 
@@ -56,10 +56,10 @@ class Bookmarks:
     """What a scheduler remembers between its looks. It only saves time, so it may be lost or outdated."""
 
     window: int = WINDOW
-    sweep: float = SWEEP
+    scan_pause: float = SCAN_PAUSE
     any_held: bool = False
     """Whether the last look found held runs."""
-    sweeps: dict[str, tuple[str, str]] = field(default_factory=dict)
+    scans: dict[str, tuple[str, str]] = field(default_factory=dict)
     """For each long line, the place of its latest turn, and how far the looks have come since."""
     narrow: dict[str, int] = field(default_factory=dict)
     """The size of the next window of each long line whose limit has run out of room. A rate may have room for only one run."""
@@ -81,7 +81,7 @@ def _latest(old: Sequence[str], new: Iterable[str]) -> list[str]:
     return [*(each for each in old if each not in latest), *latest][-_RECENT:]
 
 
-class _Family(NamedTuple):
+class _Section(NamedTuple):
     """name: its line. start: the text with which its gates start. known: its first groups. whole: there are no others."""
 
     name: str
@@ -94,37 +94,37 @@ class _Family(NamedTuple):
         return self.start[:-1] + chr(ord(self.start[-1]) + 1)
 
 
-def _family_of(gates: str) -> tuple[str, str]:
-    """The name and the start of a group's family."""
+def _section_of(gates: str) -> tuple[str, str]:
+    """The name and the start of a group's section."""
     first = gates_in(gates)[0][0]
     name = next((kind for kind in (TENANT, JOB) if first.startswith(kind)), None)
     return name or first, gates.removesuffix(place_of(gates)) + (f'["{name}' if name else f'["{first}"')
 
 
-def _families(store: Looking) -> Steps[list[_Family]]:
-    families: list[_Family] = []
+def _sections(store: Looking) -> Steps[list[_Section]]:
+    sections: list[_Section] = []
     while True:
-        chunk = yield from store.held_between(families[-1].end if families else "", "]", _CHUNK)
+        chunk = yield from store.held_between(sections[-1].end if sections else "", "]", _CHUNK)
         found: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
         for gates in chunk:
-            found[_family_of(gates)].append(gates)
+            found[_section_of(gates)].append(gates)
         more = len(chunk) == _CHUNK
-        families += [_Family(*each, known, not (more and chunk[-1] in known)) for each, known in found.items()]
+        sections += [_Section(*each, known, not (more and chunk[-1] in known)) for each, known in found.items()]
         if not more:
-            return families
+            return sections
 
 
-def _after(store: Looking, families: Iterable[_Family], place: str, most: int) -> Steps[list[str]]:
+def _after(store: Looking, sections: Iterable[_Section], place: str, most: int) -> Steps[list[str]]:
     """The first `most` groups of a line after a place. Its first groups follow its last."""
     found: list[str] = []
-    for family in families:
-        if family.whole:
-            found += family.known
+    for section in sections:
+        if section.whole:
+            found += section.known
             continue
-        low = max(family.start, family.known[0].removesuffix(place_of(family.known[0])) + place)
-        some = yield from store.held_between(low, family.end, most)
-        if len(some) < most and low > family.start:
-            some += yield from store.held_between(family.start, min(low + "!", family.end), most - len(some))
+        low = max(section.start, section.known[0].removesuffix(place_of(section.known[0])) + place)
+        some = yield from store.held_between(low, section.end, most)
+        if len(some) < most and low > section.start:
+            some += yield from store.held_between(section.start, min(low + "!", section.end), most - len(some))
         found += some
     return sorted(set(found), key=lambda gates: (place_of(gates) <= place, place_of(gates), gates))[:most]
 
@@ -142,27 +142,27 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
 
     dry: the caller starts no runs. If some could start, the next look finds them again.
     """
-    families = yield from _families(store)
-    marks.any_held = bool(families)
-    families = [family for family in families if queue_in(family.known[0]) in queues]
-    if not families:
+    sections = yield from _sections(store)
+    marks.any_held = bool(sections)
+    sections = [section for section in sections if queue_in(section.known[0]) in queues]
+    if not sections:
         return Turns({}, {}, AGAIN)
-    heads = [family.known[0] for family in families]
+    heads = [section.known[0] for section in sections]
     limits, slots = (yield from limits_of(store, heads)), (yield from store.occupied())
     gauges = measure(limits, slots, [HeldGroup(head, 1, NEVER) for head in heads], now)
-    lines: defaultdict[str, list[_Family]] = defaultdict(list)
-    full = []  # one group stands for each family without room, so that the plan knows how long it waits
-    for family, head in zip(families, heads, strict=True):
+    lines: defaultdict[str, list[_Section]] = defaultdict(list)
+    full = []  # one group stands for each section without room, so that the plan knows how long it waits
+    for section, head in zip(sections, heads, strict=True):
         if any(gauges[name].wait(queue_in(head), None) for name in shared_in(head)):
             full.append(head)
         else:
-            lines[family.name].append(family)
+            lines[section.name].append(section)
 
     short: list[str] = []
     long: dict[str, _Part] = {}
     for name, line in lines.items():
         turn = _latest_turn(limits, {}, name)
-        since, place = marks.sweeps.get(name, ("", ""))
+        since, place = marks.scans.get(name, ("", ""))
         place = place if since == turn else turn
         size = marks.narrow.get(name, marks.window)
         found = yield from _after(store, line, place, size + 1)
@@ -170,7 +170,7 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
             short += found
             marks.narrow.pop(name, None)
         else:
-            starts = tuple(family.start for family in line if size == marks.window)
+            starts = tuple(section.start for section in line if size == marks.window)
             recent = [*(each for each in marks.arrived if each not in marks.started), *marks.started]
             spare = [each for each in recent if each.startswith(starts)]
             long[name] = _Part(place, found[:-1], spare)
@@ -209,11 +209,11 @@ def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, S
     soonest = turns.soonest
     for name, part in long.items():
         end = place_of(part.gates[-1])
-        marks.sweeps[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end)
+        marks.scans[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end)
         served = len(set(part.gates).intersection(taken))
         marks.narrow[name] = min(marks.window, marks.enough + 2 * served) if name in turns.stops else marks.window
-        if name not in turns.stops and (served or end > part.place):  # a sweep rests once in each round
-            soonest = min(soonest, 0.0 if served >= marks.enough else marks.sweep)
+        if name not in turns.stops and (served or end > part.place):  # a scan rests once in each round
+            soonest = min(soonest, 0.0 if served >= marks.enough else marks.scan_pause)
     if long:
         marks.started = _latest(marks.started, taken)
     return turns._replace(wait=min(turns.wait, soonest), soonest=soonest) if soonest < turns.soonest else turns

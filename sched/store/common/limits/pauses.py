@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rota.sched.store.transaction import Steps
 
-SWEEP_EVERY, SWEEP_MOST = timedelta(minutes=1), 200
+PRUNE_EVERY, PRUNE_MOST = timedelta(minutes=1), 200
 """While keys of a limit fail, the rows of its idle keys are deleted this often, and this many in one transaction."""
 
 
@@ -54,7 +54,7 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
     change.carry_out(circuit, sum(slot.number for slot in slots))
     if circuit.state == old.state:
         return
-    rows = {} if key is None else (yield from _sweep(store, limit, now))
+    rows = {} if key is None else (yield from _prune(store, limit, now))
     rows[row_name] = replace(old, state=circuit.state) if circuit.state or key is None else StoredLimit(row_name)
     if name in known:
         yield from store.write_limits(rows)
@@ -67,17 +67,17 @@ def change_circuit(store: Pausing, change: PauseLimit | ReportOutcomes) -> Steps
             yield from store.withdraw_groups(name, published)
 
 
-def _sweep(store: Pausing, limit: StoredLimit, now: datetime) -> Steps[dict[str, StoredLimit]]:
+def _prune(store: Pausing, limit: StoredLimit, now: datetime) -> Steps[dict[str, StoredLimit]]:
     """The rows to write, so that the idle keys of a limit are deleted, and looks read the others."""
-    if limit.state.get(SWEPT, "") > rfc3339(now - SWEEP_EVERY):
+    if limit.state.get(SWEPT, "") > rfc3339(now - PRUNE_EVERY):
         return {}
     idle = [
         row.name
         for row in (yield from _key_rows(store, limit.name))
         if SWEPT not in limit.state or circuit_of(limit, row.own["key"], dict(row.state), now).idle
     ]
-    if SWEPT in limit.state and len(idle) > SWEEP_MOST:
-        return {name: StoredLimit(name) for name in idle[:SWEEP_MOST]}
+    if SWEPT in limit.state and len(idle) > PRUNE_MOST:
+        return {name: StoredLimit(name) for name in idle[:PRUNE_MOST]}
     state = {**limit.state, SWEPT: rfc3339(now)}
     return {**{name: StoredLimit(name) for name in idle}, limit.name: replace(limit, state=state)}
 

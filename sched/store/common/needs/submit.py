@@ -18,21 +18,21 @@ from rota.sched.model.access import Sender
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
-from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.common.changes import Changing
+from rota.sched.store.common.find_job import find_job
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import Transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    from rota.sched.model.edits import Cancelled
     from rota.sched.store.transaction import Steps
 
 PORTION = 1000
 """The most members that one statement stores."""
 
 
-class Submitting(Finding, Protocol):
+class Submitting(Changing, Protocol):
     """The statements that a store provides for `with_members`."""
 
     def submit(
@@ -51,9 +51,6 @@ class Submitting(Finding, Protocol):
 
     def cancelled_among(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Those of these jobs that were cancelled."""
-
-    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        """As in `Changing`."""
 
     def lock_edges(self) -> Steps[None]:
         """Waits for other transactions that call this."""

@@ -1,7 +1,7 @@
 """Notes how members have ended, and lets their waiters go (`sched/model/needs.py`). Every store uses this, and provides the statements.
 
-A look only reads. If it finds members that have ended, `settle` locks their waiters, notes the outcomes, and asks in a later
-statement for open edges. So several schedulers can look at the same waiter, and any of them can die at any point.
+A poll only reads. If it finds members that have ended, `settle` locks their waiters, notes the outcomes, and asks in a later
+statement for open edges. So several schedulers can poll the same waiter, and any of them can die at any point.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rota.sched.store.views import Row
 
 PAGE = 1000
-"""The most edges of one step of a sweep, and the most members of one page."""
+"""The most edges of one step of a scan, and the most members of one page."""
 RESULT_PAGE = 200
 """The most members of a page with results, which have up to 64 kB each."""
 RECHECK_SECONDS = 86_400.0
@@ -104,18 +104,18 @@ def waiting_for(store: Waiting, members: Sequence[str]) -> Steps[list[str]]:
 
 
 @transaction(pinned=True, generic=True, single=True, again=True, reads=True)
-def look(store: Waiting, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
+def poll(store: Waiting, waiters: Sequence[str], each: int) -> Steps[list[OpenEdge]]:
     return (yield from store.first_open(waiters, each))
 
 
 @transaction(pinned=True, generic=True, single=True, again=True, reads=True)
-def sweep(store: Waiting, after: Place | None, most: int = PAGE) -> Steps[list[OpenEdge]]:
+def scan(store: Waiting, after: Place | None, most: int = PAGE) -> Steps[list[OpenEdge]]:
     return (yield from store.open_after(after, most))
 
 
 @transaction(pinned=True, generic=True, again=True)
 def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
-    """Notes the outcomes of members that a look has found ended. Releases or cancels the waiters that this decides."""
+    """Notes the outcomes of members that a poll has found ended. Releases or cancels the waiters that this decides."""
     ids = sorted({edge.waiter for edge in ended})
     waits = yield from store.lock_waiters(ids)
     noted, failures = yield from store.note_ends([edge for edge in ended if edge.waiter in waits])
@@ -126,7 +126,7 @@ def settle(store: Waiting, ended: Sequence[OpenEdge]) -> Steps[Settled]:
 
 @transaction(pinned=True, generic=True, again=True)
 def advance(store: Waiting, waiter: str) -> Steps[Settled]:
-    """A look at one large batch and `settle` in one step. Its edges stay in the database, which halves their cost."""
+    """A poll of one large batch and `settle` in one step. Its edges stay in the database, which halves their cost."""
     waits = yield from store.lock_waiters([waiter])
     if not waits:
         return Settled(locked=[waiter])
@@ -152,16 +152,16 @@ def _decide(
 
 
 def next_place(edges: Sequence[OpenEdge]) -> Place | None:
-    """Where a sweep continues. None at its end."""
+    """Where a scan continues. None at its end."""
     return edges[-1][:3] if len(edges) == PAGE else None
 
 
 async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
-    """Sweeps all open edges once. History may be dropped afterwards, unless a waiter was locked."""
+    """Scans all open edges once. History may be dropped afterwards, unless a waiter was locked."""
     done: list[Settled] = []
     after: Place | None = START
     while after is not None:
-        edges = await link.run(sweep(store, after))
+        edges = await link.run(scan(store, after))
         if ended := [edge for edge in edges if edge.ended]:
             done.append(await link.run(settle(store, ended)))
         after = next_place(edges)

@@ -247,7 +247,6 @@ class AsyncLink(_Link):
         self._lock = asyncio.Lock()
 
     async def run(self, txn: Transaction[T]) -> T:
-        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         deadline = min(txn.deadline, time.monotonic() + self._seconds)
         try:
             async with asyncio.timeout(self._seconds):
@@ -265,7 +264,6 @@ class AsyncLink(_Link):
         return connection
 
     async def close(self) -> None:
-        """Closes the connection. The next `run` opens it again."""
         await run_awaited(self._drop())
 
 
@@ -276,7 +274,6 @@ class Link(_Link):
         super().__init__(hosts, purpose, seconds, Connection)
 
     def run(self, txn: Transaction[T]) -> T:
-        """Runs one transaction. Raises Unreachable if the outcome is unknown."""
         return run_now(self._transact(txn, min(txn.deadline, time.monotonic() + self._seconds)))
 
     def connection(self) -> psycopg.Connection[Any]:
@@ -285,7 +282,6 @@ class Link(_Link):
         return connection
 
     def close(self) -> None:
-        """Closes the connection. The next `run` opens it again."""
         run_now(self._drop())
 
 

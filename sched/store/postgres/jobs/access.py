@@ -75,10 +75,6 @@ def access(allow: Sequence[Right] = (), revoke: Sequence[Right] = ()) -> Steps[l
 
 
 def unsubmittable(store: Base, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
-    """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index.
-
-    Either the user lacks the right, or the queue is unknown.
-    """
     users, handlers, queues, tenants = map(list, zip(*jobs, strict=True))
     params = {"submitters": users, "handlers": handlers, "queues": queues, "tenants": tenants}
     rows = yield Query(UNSUBMITTABLE, params)

@@ -14,7 +14,7 @@ from psycopg.types.json import Jsonb
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.limits.admission import HeldGroup, Slot
 from rota.sched.model.states import is_under_way, takes_slot
-from rota.sched.store.common.limits.find_turns import BUSY_SWEEP, SWEEP, look
+from rota.sched.store.common.limits.find_turns import BUSY_SCAN_PAUSE, SCAN_PAUSE, look
 from rota.sched.store.postgres.fragments import (
     HELD,
     IDLE,
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.store.postgres.jobs.base import Base
-    from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
+    from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 # Runs with a `ready_at` have given up their slots.
 SLOTS = f"""
@@ -145,7 +145,7 @@ def occupied() -> Steps[list[Slot]]:
     return [Slot(*row) for row in (yield Query(SLOTS))]
 
 
-def lanes(most: int) -> Steps[list[HeldGroup]]:
+def held_groups(most: int) -> Steps[list[HeldGroup]]:
     return [HeldGroup(*row) for row in (yield Query(GROUPS, {"most": most}))]
 
 
@@ -176,7 +176,7 @@ def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
 def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
     """Starts held runs whose limits have room."""
     now = yield from store.lock_turns()
-    me.bookmarks.sweep = BUSY_SWEEP if time.monotonic() < me.busy_until else SWEEP
+    me.bookmarks.scan_pause = BUSY_SCAN_PAUSE if time.monotonic() < me.busy_until else SCAN_PAUSE
     turns = yield from look(store, me.bookmarks, {queue for _, queue in me.lanes}, now, most)
     rows = []
     for statement, probing in ((ADMIT, False), (PROBE, True)):

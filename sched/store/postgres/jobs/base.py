@@ -6,7 +6,7 @@ from abc import abstractmethod
 from typing import TYPE_CHECKING
 
 from rota.sched.store.base import FullStore
-from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
+from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 if TYPE_CHECKING:
     from rota.sched.store.postgres.connections.link import AsyncLink

@@ -293,11 +293,6 @@ def begin(
     handlers: Collection[str] | None = None,
     unknown_after: float = 3600.0,
 ) -> Steps[Begins]:
-    """Begins runs that are waiting, or whose retry is due, under the given dispatch numbers.
-
-    `refs` are (key, dispatch number), with each key once. `handlers` restricts the runs to these handlers. If no worker has
-    had a run's handler for `unknown_after` seconds, the run is dead. Raises Superseded if the worker is not a live member.
-    """
     refs = sorted(refs)
     rows = yield Query(
         BEGIN, {"member": member, **_refs(refs), "handlers": None if handlers is None else quoted(handlers)}
@@ -313,7 +308,6 @@ def begin(
 
 @transaction(pinned=True, generic=True, single=True)
 def settle(ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
-    """Stores how attempts ended. Returns only the refused ones, with the current state of their runs."""
     if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
         rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on))
         yield from _notify(rows)
@@ -340,11 +334,6 @@ def compare(
     doubtful: Collection[RunKey] = (),
     progress: Sequence[End] = (),
 ) -> Steps[set[tuple[RunKey, int]]]:
-    """Compares the worker's runs with the store's. `executing` are the runs that the worker executes, as (key, fence).
-
-    The `doubtful` runs come from a `begin` whose response was lost. If the store gave them to the worker, they become ready
-    again without spending an attempt. Also stores `progress`, and returns the runs that the worker should cancel.
-    """
     keys = sorted({*doubtful, *(key for key, _ in executing)})
     rows = yield Query(OWNED, {"member": member, **_keys(keys)})
     owned = {(RunKey(job_id, at), fence): rest for job_id, at, fence, *rest in rows}

@@ -1,4 +1,4 @@
-"""Statements for users' changes to stored jobs and queues (`sched/store/common/changes.py`). All times come from the store's clock."""
+"""Statements for users' changes to stored jobs and queues (`sched/store/common/changes`). All times come from the store's clock."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
+from rota.sched.store.postgres.jobs.handlers import ADD_QUEUES
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -125,9 +126,6 @@ where j.id = %(id)s and (%(at_once)s or {sleeps_past("j.next_run_at")} or (not j
 WAKE_AT_COMMIT = f"""
 select pg_notify('{WAKE_CHANNEL}', {late("least(next_run_at, now())", "true")}) from rota.job where id = %(id)s
 """
-ADD_QUEUE = """
-insert into rota.queue (name) select %(queue)s where not exists (select from rota.queue where name = %(queue)s) on conflict do nothing
-"""
 
 _PAUSE = f"clock_timestamp(), paused, paused_by, {tick('paused_at')}, paused_reason"
 LOCK_QUEUE_PAUSE = f"select {_PAUSE} from rota.queue where name = %(id)s for update"
@@ -159,7 +157,7 @@ def lock_job(job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
 
 
 def redefine(job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-    yield Query(ADD_QUEUE, {"queue": columns["queue"]})
+    yield Query(ADD_QUEUES, [[columns["queue"]]])
     as_json = {name: columns[name] and Jsonb(columns[name]) for name in ("schedule", "policy")}
     yield Query(REDEFINE, {"id": job_id, **columns, **as_json, "args": for_jsonb(columns["args"])})
 

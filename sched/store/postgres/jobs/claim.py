@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
     from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.postgres.jobs.lanes import Lane
-    from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
+    from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 DISPATCH = f"dispatch, job_id::text, {tick('scheduled_for')}, queue, left(handler, 100), left(tenant, 100)"
 
@@ -171,11 +171,6 @@ select now(), was_ready, limits, {DISPATCH} from me left join given on true
 
 @transaction(pinned=True, generic=True, single=True)
 def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
-    """Turns due one-off jobs into runs, and gives ready runs new dispatch numbers. Takes at most `limit` in total.
-
-    Raises Superseded if the member is not live. If the response is lost, the claim may have committed. The scheduler must
-    then join under a new id, and a sweep has the runs published.
-    """
     me, wait, polled, busy = store.scheduler(member), 0.0, False, True
     me.set_lanes(closed)
     if me.admitting and me.idle and time.monotonic() < me.poll_at:

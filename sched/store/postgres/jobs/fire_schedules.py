@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
     from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.postgres.jobs.lanes import Lane, Walk
-    from rota.sched.store.postgres.jobs.scheduler_state import SchedulerState
+    from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 _DUE = f"""j.queue, j.next_run_at, j.held, j.id::text, {tick("j.scheduled_for")}, j.schedule::text, j.runs_left, j.missed,
     j.zone_data, j.ahead"""
@@ -152,11 +152,6 @@ where r.job_id = %(id)s and r.scheduled_for = x.tick and r.{state_that(follows_c
 
 @transaction(pinned=True, generic=True)
 def fire(store: Base, member: int, limit: int) -> Steps[Fired]:
-    """Starts held runs whose limits have room, and advances up to `limit` due schedules.
-
-    Raises Superseded if the member is not live. If the response is lost, the scheduler must join under a new id, as for
-    `claim`.
-    """
     me = store.scheduler(member)
     regating = me.any_held and (yield from catch_up(store))
     admitted = (yield from admit(store, me, limit)) if me.any_held else []

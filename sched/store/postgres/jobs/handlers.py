@@ -9,22 +9,25 @@ from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
-from rota.sched.store.common.limits.declarations import announce_handlers
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import timedelta
 
     from rota.sched.base.errors import NotFound
-    from rota.sched.store.postgres.jobs.base import Base
 
+ADD_QUEUES = """
+insert into rota.queue (name) select name from unnest(%s::text[]) x(name)
+where not exists (select from rota.queue q where q.name = x.name) order by name on conflict do nothing
+"""
 ANNOUNCE = """
 insert into rota.handler (name, app, queue, args_schema, options, declarations, seen_at)
 select *, clock_timestamp() from unnest(%s::text[], %s::text[], %s::text[], %s::jsonb[], %s::jsonb[], %s::jsonb[])
 on conflict (name, app) do update set queue = excluded.queue, args_schema = excluded.args_schema,
   options = excluded.options, declarations = excluded.declarations, seen_at = excluded.seen_at
 """
+
 
 SERVE = """
 insert into rota.served (queue, app, seen_at)
@@ -45,33 +48,9 @@ order by h.seen_at desc, h.app
 """
 
 
-@transaction()
-def announce(store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[list[Clash]]:
-    """Stores the handlers that a worker has and the queues that it serves. Returns name clashes of these handlers."""
-    return (yield from _announce(store, handlers, queues, None))
-
-
-@transaction()
-def declare(
-    store: Base, member: int | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
-) -> Steps[list[Clash]]:
-    return (yield from _announce(store, handlers, queues, [] if member is None else [member]))
-
-
-def _announce(
-    store: Base, handlers: Sequence[HandlerRow], queues: Sequence[str], members: list[int] | None
-) -> Steps[list[Clash]]:
-    yield from announce_handlers(store, handlers, members, lambda rows: _write_handlers(rows, queues))
-    names = {h.name for h in handlers}
-    return [clash for clash in (yield from current_clashes()) if clash.handler in names]
-
-
-def _write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
+def write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> Steps[None]:
     handlers = sorted(handlers, key=lambda h: (h.name, h.app))
-    yield Query(
-        "insert into rota.queue (name) select x from unnest(%s::text[]) x order by x on conflict do nothing",
-        [sorted({*queues, *(h.queue for h in handlers)})],
-    )
+    yield Query(ADD_QUEUES, [sorted({*queues, *(h.queue for h in handlers)})])
     yield Query(
         ANNOUNCE,
         [
@@ -84,10 +63,6 @@ def _write_handlers(handlers: Sequence[HandlerRow], queues: Sequence[str]) -> St
         ],
     )
     yield Query(SERVE, [list(queues), sorted({h.app for h in handlers})])
-
-
-def announced(names: Sequence[str] | None) -> Steps[list[Announced]]:
-    return (yield from _announced(names))
 
 
 def write_declarations_of(row: Announced) -> Steps[None]:
@@ -105,7 +80,7 @@ def live_workers() -> Steps[list[int]]:
 
 def known_handlers(names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
     wanted = None if names is None else [split_handler(name)[1] for name in names]
-    return latest((yield from _announced(wanted)), names)
+    return latest((yield from announced(wanted)), names)
 
 
 def no_such_queue(name: str) -> Steps[NotFound]:
@@ -113,11 +88,10 @@ def no_such_queue(name: str) -> Steps[NotFound]:
     return unknown("queue", name, [each for (each,) in known])
 
 
-def current_clashes() -> Steps[list[Clash]]:
-    """Handler names that several apps use at present."""
-    return clashes((yield from _announced(None, LATELY)))
+def clashes_now() -> Steps[list[Clash]]:
+    return clashes((yield from announced(None, LATELY)))
 
 
-def _announced(names: Sequence[str] | None, age: timedelta | None = None) -> Steps[list[Announced]]:
+def announced(names: Sequence[str] | None, age: timedelta | None = None) -> Steps[list[Announced]]:
     """The handlers with these short names, the latest announcement first. `age` leaves out older ones."""
     return [Announced(*row) for row in (yield Query(ANNOUNCED, {"names": names, "age": age}))]

@@ -121,7 +121,7 @@ with x as materialized (
 ),
 {_NOTE_X}"""
 
-# This leaves what is rare to a look: deaths, missing members, and ends in the tables of later days, which a wrong clock has written.
+# This leaves what is rare to a poll: deaths, missing members, and ends in the tables of later days, which a wrong clock has written.
 NOTE_FIRST = f"""
 with x as materialized (
   select e.at, h.outcome, h.reason, h.result from (

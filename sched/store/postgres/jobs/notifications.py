@@ -30,11 +30,6 @@ AGAIN_SECONDS = 1.0
 
 
 async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
-    """Listens for notifications until the task is cancelled. Returns at once if they cannot arrive.
-
-    Calls `wake` when a job is due earlier than the last claim expected, and `cancelled` with the id of each job whose
-    running runs should stop.
-    """
     link = store.async_link("listen")
     while True:
         try:

@@ -105,7 +105,6 @@ select coalesce(
 
 @transaction(pinned=True)
 def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
-    """Turns dead runs into runs that schedulers dispatch. Attempts and losses restart at 0. Errors are kept."""
     spacing = 1 / how.per_second if how.per_second else 0.0
     values = {
         "by": how.by,
@@ -118,7 +117,6 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
 
 @transaction(pinned=True)
 def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
-    """Moves dead runs to history, even if their tick is alive again. History keeps `why` and the cause of death."""
     return (yield from dead.discard(store, which, partial(_write, DISCARD, {"why": why})))
 
 

@@ -32,6 +32,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may
+from rota.sched.store.postgres.jobs.handlers import ADD_QUEUES
 from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -194,12 +195,7 @@ where j.id = x.id and j.schedule is null and (
 def submit(
     store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Transaction[list[JobRef | Refused]]:
-    """Stores jobs. Returns a reference for each, in order, or the reason why the job was not stored.
-
-    Set `repeated` if an earlier try with the same ids has an unknown outcome. Jobs that were claimed since are not stored
-    again. Set `own_transaction` to False if the caller commits later. The submit then always wakes a scheduler, and reports
-    the due time from which to read.
-    """
+    """If the caller commits later, the submit always wakes a scheduler, and reports the due time from which to read."""
     # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
     alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
@@ -262,7 +258,7 @@ def _refusals(store: Base, jobs: Sequence[NewJob]) -> Steps[dict[str, JobRef | R
 
 @transaction(single=True, again=True)
 def _add_queues(names: Sequence[str]) -> Steps[bool]:
-    yield Query("insert into rota.queue (name) select unnest(%s::text[]) on conflict do nothing", [names])
+    yield Query(ADD_QUEUES, [names])
     return True
 
 

@@ -8,7 +8,6 @@ from rota.sched.base.durations import count_text, duration_text, size_text
 from rota.sched.base.version import __version__
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.postgres.fragments import tick
-from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.reading.lists import past_days
 from rota.sched.store.postgres.upkeep.events import event_view
 from rota.sched.store.postgres.versions import LATEST, mismatch
@@ -146,7 +145,7 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
     checks = [schema, *(yield from search_path_checks()), *(yield from _history())]
     checks += [*(yield from _publications()), *(yield from _bloat())]
     checks += [id_check(*row) for row in (yield Query(COUNTERS))]
-    checks += [event_check((yield from event_view())), *clash_checks((yield from current_clashes()))]
+    checks += [event_check((yield from event_view())), *clash_checks((yield from store.clashes()))]
     return [*checks, (yield from _numbers(seen, renumber=renumber))]
 
 

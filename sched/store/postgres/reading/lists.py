@@ -16,7 +16,6 @@ from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.create_history_days import DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import ALIVE, HELD, RESULT_MAY_COME, array, quoted, tick
-from rota.sched.store.postgres.jobs.handlers import current_clashes
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
@@ -180,7 +179,6 @@ select to_regclass(%(table)s) is not null,
 
 @transaction()
 def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
-    """Lists rows of one kind. Raises NotFound for an unknown job or day."""
     if kind == "day":
         return Page((yield from past_days(sizes=True)))
     if which.job is not None:
@@ -192,17 +190,12 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if which.page is not None:
         return (yield from _next_page(kind, which))
     if not which.recent or which.job or which.jobs:
-        return Page((yield from _list(kind, which)))
+        return Page((yield from list_rows(kind, which)))
     return (yield from _recent(kind, which))
-
-
-def rows(kind: RowKind, which: Filter) -> Steps[list[Row]]:
-    return _list(kind, which)
 
 
 @transaction()
 def trends(part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
-    """The store's time, and the `trends` of the workers that have lived within the last `seconds`."""
     ((now, _),) = yield Query(NOW)
     unwanted = [each for each in ("handlers", "delays") if each != part]
     rows = yield Query(TRENDS, {"unwanted": array(unwanted), "seconds": seconds})
@@ -211,11 +204,7 @@ def trends(part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]
 
 @transaction(pinned=True)
 def status(store: Base) -> Steps[StatusView]:
-    """The status summary. Ended runs, lags and the broker's queues come from the figures that members report.
-
-    Live rows are read from the low watermarks of sweeps and schedulers on. So the status does not read deleted rows, even
-    if an old snapshot keeps them from being vacuumed.
-    """
+    """Reads live rows from the low watermarks of sweeps and schedulers on, and so skips deleted rows that an old snapshot keeps."""
     ((now, keep),) = yield Query(NOW)
     members = yield from _read(_MEMBER, MEMBERS)
     for each in members:
@@ -236,7 +225,7 @@ def status(store: Base) -> Steps[StatusView]:
     jobs, estimated = yield from _count_jobs(walk, [queue["name"] for queue in queues])
     dead = yield from _count("dead")
     days = yield from past_days()
-    clashes = yield from current_clashes()
+    clashes = yield from store.clashes()
     return summary(
         now=now,
         members=members,
@@ -273,7 +262,7 @@ def _read(columns: Mapping[str, str], rest: str, params: Mapping[str, Any] | Non
     return [dict(zip(columns, row, strict=True)) for row in rows]
 
 
-def _list(kind: RowKind, which: Filter, table: str | None = None) -> Steps[list[Row]]:
+def list_rows(kind: RowKind, which: Filter, table: str | None = None) -> Steps[list[Row]]:
     """Lists rows of `table`. Default: the whole table of this kind."""
     of = LISTS[kind]
     rest = f"{_tests(of, which)} order by {of.order} limit %(limit)s"
@@ -288,11 +277,11 @@ def _list(kind: RowKind, which: Filter, table: str | None = None) -> Steps[list[
 def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
     """Searches the latest rows."""
     if kind != "history":
-        return Page((yield from _list(kind, which, latest(kind, which))))
+        return Page((yield from list_rows(kind, which, latest(kind, which))))
     since = yield from searched_since(which.until)
     if since is not None and (which.since is None or which.since < since):
         which = replace(which, since=since)
-    return Page((yield from _list(kind, which)), since=None if since is None else rfc3339(since))
+    return Page((yield from list_rows(kind, which)), since=None if since is None else rfc3339(since))
 
 
 def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:

@@ -99,7 +99,6 @@ def events(switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
 
 @transaction(single=True, again=True)
 def next_events(member: int, published: Sequence[int] = ()) -> Steps[list[Event]]:
-    """Deletes published events, and returns the next ones. Returns none if another scheduler has to publish them."""
     if published:
         yield Query(PUBLISHED, [array(published)])
     return [Event(*row) for row in (yield Query(NEXT, {"member": member}))]

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.run import STEP_SECONDS
+from rota.sched.store.common.overdue import find_overdue
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
 from rota.sched.store.postgres.upkeep.drop_old_history import drop_history
 from rota.sched.store.postgres.upkeep.events import drop_excess
-from rota.sched.store.postgres.upkeep.overdue import check_expected
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.timing.zones import zone_source
 
@@ -87,17 +87,18 @@ from rota.duty where name = 'retention' or name = 'recovery' and ran_at > clock_
 
 
 async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues) -> list[str]:
-    """Corrects stored times, finds overdue schedules, and drops old history and unused queues. Returns lines for the log.
+    """Every scheduler corrects times, because only a host with the newest zone rules can apply them.
 
-    Every scheduler corrects times, because only a host with the newest zone rules can apply them. If a scheduler dies
-    halfway, the next round of any scheduler does the rest.
+    If a scheduler dies halfway, the next round of any scheduler does the rest.
     """
     old_rules, expecting, since = await link.run(_last_round())
     lines = await apply_zone_rules(link) if old_rules else []
     if since < -STEP_SECONDS:
         lines += await follow_clock(link, -since)
     if not 0 <= since < RECENT_SECONDS:
-        lines += await link.run(check_expected()) if expecting else []  # before old successes are dropped
+        lines += (
+            await link.run(transaction()(find_overdue)(store)) if expecting else []
+        )  # before old successes are dropped
         lines += await drop_queues(link, drop)
         lines += await drop_history(store, link, keep)
         lines += await link.run(drop_excess())

@@ -33,10 +33,7 @@ def figures() -> Steps[list[Mapping[str, Any]]]:
 
 @transaction()
 def join(new: NewMember) -> Steps[int]:
-    """Adds a process as a live member and returns its new id.
-
-    Notifies the schedulers, which then divide the partitions again.
-    """
+    """Notifies the schedulers, which then divide the partitions again."""
     rows = yield Query(
         "insert into rota.member (kind, host, pid, version, lease_s) values (%s, %s, %s, %s, %s) returning id",
         [new.kind, new.host, new.pid, new.version, new.lease],
@@ -47,11 +44,6 @@ def join(new: NewMember) -> Steps[int]:
 
 @transaction(single=True, again=True)
 def beat(store: Base, member: int, stats: Mapping[str, Any], watermark: int | None = None) -> Steps[str | None]:
-    """Records a heartbeat with the member's figures and, for a scheduler, its confirmed watermark. Returns the store's time.
-
-    The store adds its current day to the figures. Returns None if the member is no longer live. A heartbeat never revives a
-    member. It must drop all its work and join under a new id.
-    """
     lows = store.schedulers[member].due.lowest if member in store.schedulers else {}
     rows = yield Query(BEAT, [*_figures({**stats, "seen": lows} if lows else stats), watermark, member])
     return rows[0][0] if rows else None
@@ -79,7 +71,6 @@ def leave(
 
 @transaction()
 def identity() -> Steps[str]:
-    """The store's unique and permanent id. Members read it first, so it raises NotMigrated if they cannot use the schema."""
     for (version,) in (yield Query(versions.VERSION)):
         versions.require(version)
     rows = yield Query("select id::text from rota.store")

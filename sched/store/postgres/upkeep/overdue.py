@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.model.expect import Expected
-from rota.sched.store.common.overdue import LISTED, Expecting, find_overdue
+from rota.sched.store.common.overdue import LISTED, Expecting
 from rota.sched.store.postgres.fragments import tick
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -52,31 +52,23 @@ from unnest(%s::uuid[], %s::text[]) late(id, reason) join rota.job j on j.id = l
 """
 
 
-@transaction()
-def check_expected() -> Steps[list[str]]:
-    """Checks all schedules that have an `expect`. Returns lines for the log."""
-    return (yield from find_overdue(_Statements()))
+def lock_expected() -> Steps[tuple[str, str]]:
+    ((now, last),) = yield Query(LOCK)
+    return now, last
 
 
-class _Statements:
-    @staticmethod
-    def lock_expected() -> Steps[tuple[str, str]]:
-        ((now, last),) = yield Query(LOCK)
-        return now, last
+def expecting(after: str, now: str) -> Steps[list[Expecting]]:
+    rows = yield Query(EXPECTING, {"after": after, "now": now})
+    return [Expecting._make([*job, known and Expected(**known), end]) for *job, known, end in rows]
 
-    @staticmethod
-    def expecting(after: str, now: str) -> Steps[list[Expecting]]:
-        rows = yield Query(EXPECTING, {"after": after, "now": now})
-        return [Expecting._make([*job, known and Expected(**known), end]) for *job, known, end in rows]
 
-    @staticmethod
-    def write_expected(found: Mapping[str, Expected | None]) -> Steps[None]:
-        if gone := [job_id for job_id, each in found.items() if each is None]:
-            yield Query("delete from rota.expected where job_id = any(%s::uuid[])", [gone])
-        if rows := [(job_id, *each) for job_id, each in found.items() if each]:
-            names = ("ids", *Expected._fields)
-            yield Query(WRITE, {name: [row[n] for row in rows] for n, name in enumerate(names)})
+def write_expected(found: Mapping[str, Expected | None]) -> Steps[None]:
+    if gone := [job_id for job_id, each in found.items() if each is None]:
+        yield Query("delete from rota.expected where job_id = any(%s::uuid[])", [gone])
+    if rows := [(job_id, *each) for job_id, each in found.items() if each]:
+        names = ("ids", *Expected._fields)
+        yield Query(WRITE, {name: [row[n] for row in rows] for n, name in enumerate(names)})
 
-    @staticmethod
-    def add_overdue_events(reasons: Mapping[str, str]) -> Steps[None]:
-        yield Query(ADD_EVENTS, [list(reasons), list(reasons.values())])
+
+def add_overdue_events(reasons: Mapping[str, str]) -> Steps[None]:
+    yield Query(ADD_EVENTS, [list(reasons), list(reasons.values())])

@@ -213,10 +213,7 @@ _MOVES = {
 
 @transaction(pinned=True, single=True, again=True)
 def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Steps[Swept]:
-    """Declares silent members dead, and moves runs that lost their worker or message or are too late to begin.
-
-    Nothing else declares members dead. If there is nothing to do, a sweep is a single statement.
-    """
+    """Nothing else declares members dead. If there is nothing to do, a sweep is a single statement."""
     turn = yield Query(TURN, {"lease": lease, "after": after})
     scan, dead = turn[0] if turn else (False, [])
     if not (scan or dead):
@@ -240,10 +237,6 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
 
 @transaction(pinned=True)
 def redispatch(refs: Sequence[tuple[RunKey, int]]) -> Steps[int]:
-    """Publishes the runs of dead-lettered messages again. `refs` are (key, dispatch number).
-
-    Returns the number of runs. Skips runs that have ended, are running, or have another dispatch number.
-    """
     return len((yield Query(READY, _named([(*key, dispatch, None) for key, dispatch in refs], "given up"))))
 
 

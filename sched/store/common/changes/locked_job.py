@@ -1,24 +1,22 @@
-"""Carries out users' changes to stored jobs and queues. Every store uses this, and provides the statements.
+"""Updates, pauses, resumes and triggers a job that has not ended.
 
-An update, pause, resume or trigger locks the job's row, as a claim does, so a change and a claim never overlap. A due tick was
+Each of these changes locks the job's row, as a claim does, so a change and a claim never overlap. A due tick was
 either claimed before the change, or the change settles it. The job's row keeps a record of its latest changes.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rfc3339
-from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError
-from rota.sched.base.ids import RunKey, check_name, key_or_run, short
+from rota.sched.base.errors import Refused, RotaError
+from rota.sched.base.ids import RunKey, short
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
 from rota.sched.model.declared_schedules import Memory, memories, memories_text, owner, stored_schedule
 from rota.sched.model.edits import (
-    Cancel,
     Change,
     Definition,
     Edited,
@@ -32,146 +30,19 @@ from rota.sched.model.edits import (
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
-from rota.sched.store.common.find_job import Finding, find_job
-from rota.sched.store.common.limits.held import Holding, pause_runs, pause_ticks, resume_ticks, revise_ticks, take_back
-from rota.sched.store.optional import Declarations
+from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
+from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.timing.edit import Amended, Place, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import zone_mark
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rota.sched.model.access import Sender
-    from rota.sched.model.edits import Cancelled
-    from rota.sched.model.names import HandlerRow
     from rota.sched.store.transaction import Steps
     from rota.sched.timing.schedule import When
 
 CHANGES = 20
 """The number of changes that a job's record keeps."""
-
-
-class StoredJob(NamedTuple):
-    """A job whose row is locked until the end of the transaction. JSON columns are decoded.
-
-    now: the store's time, read after the row was locked.
-    live: the number of its live runs.
-    """
-
-    now: datetime
-    live: int
-    zone_data: str | None
-    handler: str
-    queue: str
-    tenant: str | None
-    args: Any
-    schedule: dict[str, Any] | None
-    policy: dict[str, Any] | None
-    name: str | None
-    version: int
-    changes: list[dict[str, Any]]
-    created_at: datetime
-    scheduled_for: datetime
-    next_run_at: datetime
-    paused: bool
-    paused_by: str | None
-    runs_left: int | None
-    missed: int | None
-    paused_reason: str | None = None
-
-
-class Paused(NamedTuple):
-    """Whether a queue or job is paused, by whom, when and why. `by` is None if a scheduler has paused the job."""
-
-    paused: bool
-    by: str | None = None
-    at: str | None = None
-    reason: str | None = None
-
-
-class Changing(Finding, Holding, Declarations, Protocol):
-    """The statements that a store provides for `carry_out`."""
-
-    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-        """Cancels a job, or one of its runs.
-
-        Runs that have not begun end at once and get a row in history. Running runs get a stop request if `change.running` is set.
-        Otherwise they continue.
-        """
-
-    def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:
-        """Locks the row of a job that has not ended. Waits for a claim of the job. None if the sender may not change it."""
-
-    def redefine(self, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
-        """Changes the row of a locked job, and creates its queue if necessary.
-
-        The job is no longer paused if a scheduler had paused it. If its queue changes, it is due now at the earliest, because
-        claims may have passed its due time in the new queue.
-        """
-
-    def settle_ticks(self, job_id: str, plan: TickPlan, ready: Mapping[datetime, datetime]) -> Steps[None]:
-        """Applies the plan for ticks that were due before a change. `ready` has the due times of its runs."""
-
-    def add_run(self, job_id: str, at: datetime) -> Steps[None]:
-        """Adds a run whose tick is `at`, the current time. Schedulers dispatch it at once."""
-
-    def note(self, job_id: str, entry: Mapping[str, Any], kept: int) -> Steps[None]:
-        """Adds an entry to the job's record of changes, which keeps the latest `kept`."""
-
-    def wake(self, job_id: str, *, at_once: bool) -> Steps[None]:
-        """Wakes a scheduler for a changed job: always, or only if it would sleep past the job's due time."""
-
-    def lock_pause(self, name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | None]:
-        """Locks a queue or job. Returns the store's time, and whether it is paused. None if it does not exist."""
-
-    def write_pause(self, name: str, state: Paused, *, queue: bool) -> Steps[None]:
-        """Pauses or resumes a queue or job. A resumed job is due now at the earliest."""
-
-    def unsubmittable(self, jobs: Sequence[tuple[str, str, str, str | None]]) -> Steps[dict[int, Refused]]:
-        """Finds the jobs (user, handler, queue, tenant) that AMQP users may not submit. Returns the reasons by index."""
-
-    def known_handlers(self, names: Sequence[str] | None) -> Steps[dict[str, HandlerRow]]:
-        """Looks up announced handlers by short or full name. None returns all."""
-
-    def no_such_queue(self, name: str) -> Steps[NotFound]:
-        """The error for an unknown queue. It suggests similar names."""
-
-
-def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
-    """Applies a change to the job, run or queue `target`."""
-    if isinstance(change, Pause | Resume) and change.queue:
-        result = yield from _set_pause(store, check_name(target, "queue"), change)
-        if result is None:
-            raise (yield from store.no_such_queue(target))
-        return result
-    is_key = change.sender is None and key_or_run(target) and (yield from _has_key(store, target))
-    name, tick_of_run = (target, None) if is_key else edits.split_target(target, change)
-    job_id = yield from find_job(store, name, change.sender)
-    if isinstance(change, Cancel):
-        return (yield from _cancel(store, job_id, tick_of_run, change))
-    row = yield from store.lock_job(job_id, change.sender)
-    if row is None:
-        return (yield from _change_claimed(store, job_id, change))
-    return (yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change))
-
-
-def _has_key(store: Changing, text: str) -> Steps[bool]:
-    with suppress(NotFound):
-        return bool((yield from find_job(store, text)))
-    return False
-
-
-def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
-    """Tries twice, because another change can turn a held run into a job between the statements for jobs and for runs."""
-    with suppress(ValueError, TypeError, RecursionError):  # a row that someone has damaged can still be cancelled
-        if tick is None and (row := (yield from store.lock_job(job_id, None))):
-            yield from note_declared(store, job_id, row, cancelled=True)
-    done = yield from store.cancel(job_id, tick, change)
-    if done.nothing and not done.running and tick is None:
-        return (yield from store.cancel(job_id, tick, change))
-    return done
 
 
 def note_declared(store: Changing, job_id: str, row: StoredJob, *, cancelled: bool = False) -> Steps[Memory]:
@@ -188,27 +59,7 @@ def note_declared(store: Changing, job_id: str, row: StoredJob, *, cancelled: bo
     return memory
 
 
-def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
-    """Changes a job that has no row, if limits hold its runs. `find_job` has checked the sender's rights."""
-    taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
-    if taken and isinstance(change, Update) and change.version is not None:
-        raise Conflict(
-            f"job {job_id} is held, so it has no version to compare with {change.version}: leave the version out"
-        )
-    row = yield from store.lock_job(job_id, change.sender)  # another change may have taken the run back
-    if row is not None:
-        result = yield from _Change(store, job_id, row, _definition(row), _place(row)).carry_out(change)
-        if taken:  # claims have passed its due time
-            yield from store.wake(job_id, at_once=True)
-        return result
-    if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):
-        return state
-    raise NotFound(
-        f"job {job_id} has no future to change: its run is published, has begun or has ended; see `rota show`"
-    )
-
-
-def _set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult | None]:
+def set_pause(store: Changing, name: str, change: Pause | Resume) -> Steps[PauseResult | None]:
     """Pauses or resumes a queue or job. None if it does not exist. A second pause keeps the name of the first user."""
     found = yield from store.lock_pause(name, queue=change.queue)
     if found is None:
@@ -248,14 +99,18 @@ def _place(row: StoredJob) -> Place:
 
 
 @dataclass(frozen=True, slots=True)
-class _Change:
-    """A change to a locked job."""
+class LockedJob:
+    """A job whose row is locked, with its definition and its place in its schedule."""
 
     store: Changing
     id: str
     row: StoredJob
     old: Definition
     place: Place
+
+    @classmethod
+    def of(cls, store: Changing, job_id: str, row: StoredJob) -> LockedJob:
+        return cls(store, job_id, row, _definition(row), _place(row))
 
     def carry_out(self, change: Change[Any]) -> Steps[Any]:
         if isinstance(change, Update):
@@ -275,7 +130,7 @@ class _Change:
         yield from self.store.note(self.id, entry, CHANGES)
 
     def _pause(self, change: Pause | Resume) -> Steps[PauseResult]:
-        state = yield from _set_pause(self.store, self.id, change)
+        state = yield from set_pause(self.store, self.id, change)
         assert state is not None
         if state.changed:
             yield from self._record(change, "paused" if state.paused else "resumed", version=self.row.version)

@@ -1,0 +1,75 @@
+"""Carries out users' changes to stored jobs and queues. Every store uses this, and provides the statements."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import Conflict, NotFound
+from rota.sched.base.ids import check_name, key_or_run
+from rota.sched.model import edits
+from rota.sched.model.edits import Cancel, Cancelled, Change, Pause, Resume, Update
+from rota.sched.store.common.changes.locked_job import LockedJob, note_declared, set_pause
+from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
+from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.limits.held import pause_runs, take_back
+
+if TYPE_CHECKING:
+    from rota.sched.store.transaction import Steps
+
+__all__ = ["Changing", "Paused", "StoredJob", "carry_out", "note_declared"]
+
+
+def carry_out(store: Changing, target: str, change: Change[Any]) -> Steps[Any]:
+    """Applies a change to the job, run or queue `target`."""
+    if isinstance(change, Pause | Resume) and change.queue:
+        result = yield from set_pause(store, check_name(target, "queue"), change)
+        if result is None:
+            raise (yield from store.no_such_queue(target))
+        return result
+    is_key = change.sender is None and key_or_run(target) and (yield from _has_key(store, target))
+    name, tick_of_run = (target, None) if is_key else edits.split_target(target, change)
+    job_id = yield from find_job(store, name, change.sender)
+    if isinstance(change, Cancel):
+        return (yield from _cancel(store, job_id, tick_of_run, change))
+    row = yield from store.lock_job(job_id, change.sender)
+    if row is None:
+        return (yield from _change_claimed(store, job_id, change))
+    return (yield from LockedJob.of(store, job_id, row).carry_out(change))
+
+
+def _has_key(store: Changing, text: str) -> Steps[bool]:
+    with suppress(NotFound):
+        return bool((yield from find_job(store, text)))
+    return False
+
+
+def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+    """Tries twice, because another change can turn a held run into a job between the statements for jobs and for runs."""
+    with suppress(ValueError, TypeError, RecursionError):  # a row that someone has damaged can still be cancelled
+        if tick is None and (row := (yield from store.lock_job(job_id, None))):
+            yield from note_declared(store, job_id, row, cancelled=True)
+    done = yield from store.cancel(job_id, tick, change)
+    if done.nothing and not done.running and tick is None:
+        return (yield from store.cancel(job_id, tick, change))
+    return done
+
+
+def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
+    """Changes a job that has no row, if limits hold its runs. `find_job` has checked the sender's rights."""
+    taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
+    if taken and isinstance(change, Update) and change.version is not None:
+        raise Conflict(
+            f"job {job_id} is held, so it has no version to compare with {change.version}: leave the version out"
+        )
+    row = yield from store.lock_job(job_id, change.sender)  # another change may have taken the run back
+    if row is not None:
+        result = yield from LockedJob.of(store, job_id, row).carry_out(change)
+        if taken:  # claims have passed its due time
+            yield from store.wake(job_id, at_once=True)
+        return result
+    if isinstance(change, Pause | Resume) and (state := (yield from pause_runs(store, job_id, change))):
+        return state
+    raise NotFound(
+        f"job {job_id} has no future to change: its run is published, has begun or has ended; see `rota show`"
+    )

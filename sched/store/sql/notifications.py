@@ -1,0 +1,53 @@
+"""Looks for changes by other processes in an SQLite file, in place of notifications."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import sqlalchemy as sa
+from rota.sched.store.sql import tables as t
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.store.sql.base import Base
+
+LISTEN_SECONDS = 0.1
+"""The interval at which a process looks for changes by other processes in SQLite."""
+
+_VERSION = sa.text("pragma data_version")
+_ASKED = sa.select(t.run.c.job_id).where(t.run.c.state == "running", t.run.c.cancel_requested)
+
+
+async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+    """With other databases, schedulers look for due jobs once a second, and workers for cancel requests at each heartbeat."""
+    if store.dialect != "sqlite":
+        return
+    link, version, known = store.async_link("listen"), 0, set[str]()
+    try:
+        while True:
+            await asyncio.sleep(LISTEN_SECONDS)
+            before, version = version, await link.run(_version())
+            if version != before:
+                wake()
+                asked = await link.run(_asked())
+                for job_id in asked - known:
+                    cancelled(job_id)
+                known = asked
+    finally:
+        await link.close()
+
+
+@transaction()
+def _version() -> Steps[int]:
+    """A number that changes when another connection writes to the SQLite file."""
+    ((version,),) = yield Query(_VERSION)
+    return int(version)
+
+
+@transaction()
+def _asked() -> Steps[set[str]]:
+    """The jobs whose running runs should stop."""
+    return {job_id for (job_id,) in (yield Query(_ASKED))}
