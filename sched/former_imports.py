@@ -48,6 +48,7 @@ _RENAMED = {
     "sched.timing.dialects": "sched.timing.cron",
     "sched.timing.zone_hints": "sched.timing.zones",
     "workers.message_upkeep": "workers.inbox.messages",
+    "workers.parent_link": "workers.processes.worker_processes",
     "workers.turns": "workers.inbox.weights",
     "workers.wear": "workers.processes.recycling",
 }
@@ -65,7 +66,7 @@ _IN_OTHER_FOLDERS = {
     ): "connection_pools group_commit orm_sessions transaction transaction_guard write_lanes writes",
     ("workers", "workers.runtime"): "event_loop forks garbage lazy_results",
     ("workers", "workers.inbox"): "messages",
-    ("workers", "workers.processes"): "parent_link process_metrics worker_processes",
+    ("workers", "workers.processes"): "process_metrics worker_processes",
 }
 MOVED = {f"rota.{old}": f"rota.{new}" for old, new in _RENAMED.items()} | {
     f"rota.{old}.{name}": f"rota.{new}.{name}"

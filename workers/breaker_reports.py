@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import logging
 from collections import defaultdict, deque
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import RotaError, Unreachable
@@ -27,14 +26,12 @@ _Scope = tuple[str, str | None]
 """The name of a limit, and one of its keys or None for all."""
 
 
-class Outcomes:
-    """Collects the outcomes of limited runs, and turns their faults into changes of limits. Pure.
+class BreakerReports:
+    """Collects the outcomes of a worker's limited runs, and turns their faults into changes of limits."""
 
-    by: who reports, such as "worker 7".
-    """
-
-    def __init__(self, by: str) -> None:
-        self._by = by
+    def __init__(self, member: int) -> None:
+        self._by = f"worker {member}"
+        self._unsent: deque[LimitChange] = deque()
         self._outcomes: defaultdict[_Scope, str] = defaultdict(str)
         """The outcomes that the store does not know yet: 1 for an error that a breaker counts."""
         self._errors: dict[_Scope, End] = {}
@@ -42,8 +39,10 @@ class Outcomes:
         self._pauses: dict[_Scope, End] = {}
         """The unreported fault that asks for the longest pause. Of equal ones, the latest."""
 
-    def record(self, limit: Limit, end: End) -> None:
+    def record(self, limit: Limit | None, end: End) -> None:
         """Notes the end of an attempt. A run that was handed back says nothing about its service."""
+        if limit is None:
+            return
         scope = limit.name, end.hold_key
         if end.hold:
             if scope not in self._pauses or end.hold >= (self._pauses[scope].hold or 0):
@@ -70,36 +69,19 @@ class Outcomes:
         self._errors, self._pauses = {}, {}
         return changes
 
-
-def _why(fault: End) -> str:
-    error = json.loads(fault.error or "{}")
-    return f"{error.get('type')}: {error.get('message')}"[:REASON_LIMIT]
-
-
-@dataclass(eq=False)
-class BreakerReports:
-    """Sends the faults of a worker's limited runs to the store."""
-
-    store: Store
-    link: AsyncLink
-    member: int
-
-    def __post_init__(self) -> None:
-        self._outcomes = Outcomes(f"worker {self.member}")
-        self._unsent: deque[LimitChange] = deque()
-
-    def record(self, limit: Limit, end: End) -> None:
-        """Notes the end of an attempt."""
-        self._outcomes.record(limit, end)
-
-    async def send(self) -> None:
+    async def send(self, store: Store, link: AsyncLink) -> None:
         """Reports the noted faults. Raises Unreachable, and keeps the remaining faults for the next call."""
-        self._unsent += self._outcomes.changes()
+        self._unsent += self.changes()
         while self._unsent:
             try:
-                await self.link.run(self.store.limits(self._unsent[0]))
+                await link.run(store.limits(self._unsent[0]))
             except Unreachable:
                 raise
             except RotaError as error:  # another version of the app may have removed the limit
                 log.warning("cannot pause limit %s: %s", getattr(self._unsent[0], "name", ""), error)
             self._unsent.popleft()
+
+
+def _why(fault: End) -> str:
+    error = json.loads(fault.error or "{}")
+    return f"{error.get('type')}: {error.get('message')}"[:REASON_LIMIT]

@@ -29,12 +29,12 @@ from collections import Counter, deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable
+from rota.sched.base.errors import RotaError, Superseded, Unreachable
 from rota.sched.base.ids import RunKey
 from rota.sched.broker import parked
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
-from rota.sched.member.lifecycle import Backoff, set_within, until_first
+from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.member.stats import Stats, average
 from rota.sched.model.attempts import SPOILED, Begins, End, entry
 from rota.sched.model.states import is_idle, of_later_release
@@ -103,7 +103,7 @@ class Pipeline:
         """The inbox, if the queues have weights."""
         self._inbox = FairQueue() if self.weighted is None else self.weighted
         self.messages = Messages(self.consumer, self.publisher, self.stats, self._inbox)
-        self._breakers = BreakerReports(self.store, self.end_link, self.member)
+        self._breakers = BreakerReports(self.member)
         self.writes = WriteLanes(self.pools, self._written, self._write_failed)
         self._beginning = asyncio.Lock()
         """Locked from a begin until its runs are in `running`."""
@@ -144,7 +144,7 @@ class Pipeline:
             await self._filled.wait()
             batch = self._outbox[:BATCH]
             try:
-                await self._breakers.send()  # comes first, because the ends free slots
+                await self._breakers.send(self.store, self.end_link)  # comes first, because the ends free slots
                 refused = await self._write(batch)
             except Unreachable as error:  # some of the ends may have been stored anyway
                 log.warning("the ends of %s runs are waiting for the store: %s", len(batch), error)
@@ -290,7 +290,7 @@ class Pipeline:
     def _written(self, batch: list[tuple[Attempt, End]], refused: Mapping[RunKey, Standing]) -> None:
         """Settles the messages of runs whose ends have committed together with their writes."""
         for attempt, end in batch:
-            self._record(attempt, end)
+            self._breakers.record(attempt.handler.limit, end)
         self._acknowledge(batch, refused)
 
     def _write_failed(self, attempt: Attempt, error: BaseException) -> None:
@@ -303,12 +303,7 @@ class Pipeline:
         later = end.kind in {"retry", "snooze"} and (attempt.run.limited or end.seconds > MAX_DELAY)
         self._outbox.append((attempt, end._replace(redispatch=True) if later else end))
         self._filled.set()
-        self._record(attempt, end)
-
-    def _record(self, attempt: Attempt, end: End) -> None:
-        limit = attempt.handler.limit
-        if limit is not None and (limit.breaker is not None or end.hold is not None):
-            self._breakers.record(limit, end)
+        self._breakers.record(attempt.handler.limit, end)
 
     async def _write(self, batch: list[tuple[Attempt, End]]) -> Mapping[RunKey, Standing]:
         """Stores a batch of ends. Returns the runs whose end the store has rejected, with their current state.
@@ -468,11 +463,9 @@ class Pipeline:
             news = {attempt: attempt.progress for attempt in self.running.values() if attempt.progress is not None}
             progress = [attempt.end("progress", result=text) for attempt, text in news.items()]
             comparison = self.store.compare(self.member, set(self.running), set(self._doubtful), progress)
-            try:
-                cancelled = await self.end_link.run(comparison)
-            except (Unreachable, StoreFault) as error:
-                log.warning("cannot compare the runs with the store: %s", error)
-                return
+            cancelled = await tolerant(log, "cannot compare the runs with the store", self.end_link.run(comparison))
+        if cancelled is None:
+            return
         for run in cancelled & self.running.keys():
             self._cancel(self.running[run])
         for attempt, text in news.items():
@@ -494,7 +487,7 @@ class Pipeline:
     def _refund(self, runs: Iterable[DeliveredRun]) -> None:
         """Returns their turns to the queues of runs that have not started."""
         if self.weighted is not None:
-            self.weighted.turns.refund(delivered.queue for delivered in runs)
+            self.weighted.strides.refund(delivered.queue for delivered in runs)
 
     def release(self, attempts: Iterable[Attempt]) -> None:
         """Hands back runs that have not ended. Their attempts do not count."""

@@ -63,7 +63,6 @@ class Prefetch:
     trust: Trust
     queues: Sequence[str]
     settings: Settings
-    weighted: WeightedQueue | None = None
 
     def __post_init__(self) -> None:
         self.least = self.settings.prefetch or max(16, 2 * self.settings.concurrency)
@@ -91,7 +90,7 @@ class Prefetch:
                 self.pipeline.slots.stirred.clear()
 
     async def _start(self) -> None:
-        if self.weighted is not None:
+        if self.pipeline.weighted is not None:
             await self._find_backlogs(self.queues)
         for queue in self.queues:
             self._current[queue] = self.least
@@ -108,8 +107,8 @@ class Prefetch:
             self.pipeline.messages.return_waiting()
 
     async def _adapt(self, *, full: bool) -> None:
-        if self.weighted is not None:
-            await self._find_backlogs(self._competing(self.weighted))
+        if self.pipeline.weighted is not None:
+            await self._find_backlogs(self._competing(self.pipeline.weighted))
         self.pipeline.messages.unpack(0.0 if full else UNPACK_SECONDS)
         now, begun = time.monotonic(), self.pipeline.begun.copy()
         for queue, current in self._current.items():

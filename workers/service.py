@@ -16,13 +16,12 @@ import math
 import multiprocessing as mp
 import sys
 import threading
-import time
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.apps.several_apps import picker, queues_of
-from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable, UsageError
+from rota.sched.apps.several_apps import picker, queues_of, rows_of
+from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
 from rota.sched.base.weights import parse_queues
 from rota.sched.broker import open_broker
 from rota.sched.broker.topology import CONTROL
@@ -31,25 +30,25 @@ from rota.sched.handlers.hooks import enter
 from rota.sched.member import monitor
 from rota.sched.member.heartbeat import join
 from rota.sched.member.lifecycle import (
-    Backoff,
     enable_own_loggers,
     end_at_once,
     every,
+    rejoining,
     set_within,
     stop_on_signals,
+    tolerant,
     until_first,
 )
 from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
-from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
 from rota.sched.store.optional import OnDead, lacks
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
-from rota.workers.processes.parent_link import State
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory, why_worn
+from rota.workers.processes.worker_processes import State
 from rota.workers.running.blocked_loop import WorkerHeartbeat
 from rota.workers.running.context import RunContext
 from rota.workers.running.executor import PATIENCE, Executor
@@ -66,7 +65,7 @@ if TYPE_CHECKING:
     from rota.sched.member.settings import Settings
     from rota.sched.model.attempts import Begun
     from rota.sched.store.protocol import AsyncLink
-    from rota.workers.processes.parent_link import ParentLink
+    from rota.workers.processes.worker_processes import ParentLink
 
 log = logging.getLogger(__name__)
 
@@ -168,13 +167,7 @@ def queue_weights(app: App, settings: Settings) -> dict[str, int]:
     return {queue: weight or 1 for queue, weight in given.items()} if len(given) > 1 and any(given.values()) else {}
 
 
-def rows_of(app: App) -> list[HandlerRow]:
-    return [HandlerRow(h.name, app.name, h.queue, h.schema, h.options) for h in app.handlers.values()]
-
-
 class Worker:
-    """The worker process."""
-
     def __init__(
         self, settings: Settings, app: App, prepare: Callable[[], None] | None = None, parent: ParentLink | None = None
     ) -> None:
@@ -185,7 +178,8 @@ class Worker:
         self._queues = served_queues(app, parse_queues(settings.queues))
         self._weights = queue_weights(app, settings)
         self._store = open_store(settings.store)
-        if any("on_dead" in row.options for row in self._handler_rows()) and lacks(self._store, OnDead):
+        options = {name for each in app.apps for row in rows_of(each) for name in row.options}
+        if "on_dead" in options and lacks(self._store, OnDead):
             raise UsageError(
                 f"app {app.name} has an on_dead, which this store would never call: leave it out, or use another store"
             )
@@ -201,7 +195,7 @@ class Worker:
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
         """The runs of earlier memberships that ended for want of a connection, until the store knows this."""
-        self._limited = any("limit" in row.options for row in self._handler_rows())
+        self._limited = "limit" in options
         self._clashes: set[str] = set()
         """The clashes of names that this worker has logged."""
         self._retiring = asyncio.Event()
@@ -262,20 +256,7 @@ class Worker:
         await self._publisher.start(store=identity)
         await self._consumer.subscribe(CONTROL, lambda _: self._cancel_requested.set())
         await self._consumer.start(store=identity)
-        backoff = Backoff()
-        while not stop.is_set():
-            began = time.monotonic()
-            try:
-                await self._membership(stop)
-            except Superseded as error:
-                self._stats.superseded("begin")
-                log.warning("%s; joining under a new id", error)
-            except RotaError as error:
-                log.warning("the membership ends: %s", error)
-            if time.monotonic() - began > self._settings.lease:
-                backoff.reset()
-            if not stop.is_set():
-                await asyncio.sleep(backoff.pause())
+        await rejoining(lambda: self._try_membership(stop), stop, self._settings.lease)
         for each in (self._consumer, self._publisher, self._begin_link, self._end_link):
             await each.close()
         if not self.abandoned:
@@ -299,15 +280,9 @@ class Worker:
         if self._limited:
             await self._end_link.run(self._store.limits(EnforceLimits()))
 
-    def _handler_rows(self) -> list[HandlerRow]:
-        return [row for app in self._app.apps for row in rows_of(app)]
-
     async def _announce_again(self, member: int) -> None:
         """Repeats the announcement, because the store forgets handlers that no worker has announced for a while."""
-        try:
-            await self.announce(self._end_link, member)
-        except (Unreachable, StoreFault) as error:
-            log.warning("cannot announce the handlers: %s", error)
+        await tolerant(log, "cannot announce the handlers", self.announce(self._end_link, member))
 
     async def _broker_up(self) -> None:
         for drift in await self._consumer.declare():
@@ -315,6 +290,15 @@ class Worker:
         for queue in self._queues:
             if refusal := await self._consumer.declare_work_queue(queue):
                 log.warning("broker: %s", refusal)
+
+    async def _try_membership(self, stop: asyncio.Event) -> None:
+        try:
+            await self._membership(stop)
+        except Superseded as error:
+            self._stats.superseded("begin")
+            log.warning("%s; joining under a new id", error)
+        except RotaError as error:
+            log.warning("the membership ends: %s", error)
 
     async def _membership(self, stop: asyncio.Event) -> None:
         """Runs one membership, until the process stops or a scheduler declares the member dead."""
@@ -390,9 +374,7 @@ class Worker:
     async def _take_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         """Consumes the queues until this worker retires. Then waits for its runs, however long they take, and sets `stop`."""
         if not self._retiring.is_set():
-            self._prefetch = Prefetch(
-                self._consumer, pipeline, pipeline.trust, self._queues, self._settings, pipeline.weighted
-            )
+            self._prefetch = Prefetch(self._consumer, pipeline, pipeline.trust, self._queues, self._settings)
             try:
                 await until_first(self._prefetch.run(), self._retiring.wait())
             finally:

@@ -6,18 +6,17 @@ import time
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.apps.several_apps import picker
+from rota.sched.apps.several_apps import picker, rows_of
 from rota.sched.base.ids import RunKey
 from rota.sched.broker.work import Work
 from rota.sched.model.limits import EnforceLimits
-from rota.sched.model.names import HandlerRow
 from rota.sched.scheduler.simulated import DEFAULTS
 from rota.sched.store.values import NewMember
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
-from rota.workers.breaker_reports import Outcomes
+from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.group_commit import end_alone
-from rota.workers.inbox.weights import Turns
+from rota.workers.inbox.weights import Strides
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -38,7 +37,7 @@ class ByWeights:
     """Puts the runs of a sandbox in the order in which a busy worker would start them."""
 
     def __init__(self, weights: Mapping[str, int]) -> None:
-        self._weights, self._turns = dict(weights), Turns(weights)
+        self._weights, self._strides = dict(weights), Strides(weights)
         self._waiting: defaultdict[str, deque[Dispatch]] = defaultdict(deque)
 
     def next(self, claim: Callable[[], Sequence[Dispatch]]) -> list[Dispatch]:
@@ -48,8 +47,8 @@ class ByWeights:
                 self._waiting[dispatch.queue].append(dispatch)
         if self._waiting.keys() - self._weights.keys():
             self._weights = dict.fromkeys(self._waiting, 1) | self._weights
-            self._turns = Turns(self._weights)
-        turns, _ = self._turns.deal(1, {queue: len(runs) for queue, runs in self._waiting.items()})
+            self._strides = Strides(self._weights)
+        turns, _ = self._strides.deal(1, {queue: len(runs) for queue, runs in self._waiting.items()})
         return [self._waiting[queue].popleft() for queue in turns]
 
 
@@ -62,7 +61,7 @@ class SimulatedWorker:
         self.queues = self._queues_of(app)
         self._declare(None)
         self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
-        self._outcomes = Outcomes(f"worker {self.member}")
+        self._breakers = BreakerReports(self.member)
         self.announce()
         if limits and any(handler.limit for each in app.apps for handler in each.handlers.values()):
             self._run(self._store.limits(EnforceLimits()))
@@ -77,14 +76,9 @@ class SimulatedWorker:
 
     def _declare(self, member: int | None) -> None:
         for app in self.app.apps:
-            rows = []
-            for handler in app.handlers.values():
-                options = {name: value for name, value in handler.options.items() if self._limits or name != "limit"}
-                rows.append(HandlerRow(handler.name, app.name, handler.queue, handler.schema, options))
-            self._run(self._store.declare(member, rows, self._queues_of(app)))
+            self._run(self._store.declare(member, rows_of(app, limits=self._limits), self._queues_of(app)))
 
     def beat(self) -> None:
-        """Sends a heartbeat."""
         self._run(self._store.beat(self.member, {}))
 
     def leave(self) -> None:
@@ -114,9 +108,9 @@ class SimulatedWorker:
             assert self._pools is not None
             end = end_alone(self._pools, attempt, end, 0.5)
         end = end._replace(redispatch=attempt.run.limited or not defers)
-        if self._limits and (limit := attempt.handler.limit) is not None:
-            self._outcomes.record(limit, end)
-            for change in self._outcomes.changes():
+        if self._limits:
+            self._breakers.record(attempt.handler.limit, end)
+            for change in self._breakers.changes():
                 self._run(self._store.limits(change))
         refusal = self._run(self._store.settle([end])).get(end.key)
         if refusal is not None and refusal.fence == end.fence:  # a user has requested a cancel

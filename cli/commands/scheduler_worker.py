@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rota.sched.member.settings import Settings
-    from rota.workers.processes.parent_link import ParentLink
+    from rota.workers.processes.worker_processes import ParentLink
 
 MEMBER = {
     **STORE,

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.apps.app import App
 from rota.sched.base.errors import UsageError
+from rota.sched.model.names import HandlerRow
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -42,6 +43,14 @@ def together(apps: Iterable[App]) -> App:
 def queues_of(app: App) -> set[str]:
     """The queues that an app declares."""
     return {name for each in app.apps for name in (each.name, *(one.queue for one in each.handlers.values()))}
+
+
+def rows_of(app: App, *, limits: bool = True) -> list[HandlerRow]:
+    """The handlers of an app, as a worker announces them. A sandbox can leave out their `limits`."""
+    return [
+        HandlerRow(h.name, app.name, h.queue, h.schema, {k: v for k, v in h.options.items() if limits or k != "limit"})
+        for h in app.handlers.values()
+    ]
 
 
 def clash(one: App, other: App) -> str | None:

@@ -51,7 +51,7 @@ from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.running import failure_log
-from rota.workers.running.call_handler import Origin
+from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
 from rota.workers.runtime import event_loop
 from rota.workers.simulated import ByWeights, SimulatedWorker, Trusted
@@ -332,7 +332,7 @@ class Sandbox:
         variables = copy_context()
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)
-        attempt.variables = variables = Origin(variables, lambda _, coroutine: self._await(coroutine)).copy()
+        attempt.variables = variables = StartVariables(variables, lambda _, coroutine: self._await(coroutine)).copy()
         ctx = RunContext(attempt, self._pools, Trusted())  # type: ignore[arg-type]
         call: Any = partial(variables.run, ctx.call)
         try:

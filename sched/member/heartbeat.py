@@ -153,7 +153,6 @@ class Heartbeat(threading.Thread):
         """
 
     def run(self) -> None:
-        """The loop of the thread."""
         pause = self._beat
         while not self._ending.wait(pause):
             try:

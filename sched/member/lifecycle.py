@@ -10,13 +10,17 @@ import os
 import random
 import signal
 import sys
-from typing import TYPE_CHECKING, Any, NoReturn
+import time
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+
+from rota.sched.base.errors import StoreFault, Unreachable
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
 
 log = logging.getLogger(__name__)
 
+T = TypeVar("T")
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
@@ -76,7 +80,6 @@ class Backoff:
         self._next = self._first
 
     def pause(self) -> float:
-        """Returns the next pause, in seconds."""
         pause, self._next = self._next, min(self._last, self._next * 2)
         return pause * random.uniform(0.5, 1)  # noqa: S311 - jitter, no secret
 
@@ -129,3 +132,24 @@ async def every(seconds: float, step: Callable[[], Awaitable[None]]) -> None:
     while True:
         await step()
         await asyncio.sleep(seconds)
+
+
+async def rejoining(membership: Callable[[], Awaitable[None]], stop: asyncio.Event, lease: float) -> None:
+    """Runs one membership after the other, until `stop` is set. The pause between them grows while none outlasts a `lease`."""
+    backoff = Backoff()
+    while not stop.is_set():
+        began = time.monotonic()
+        await membership()
+        if time.monotonic() - began > lease:
+            backoff.reset()
+        if not stop.is_set():
+            await asyncio.sleep(backoff.pause())
+
+
+async def tolerant(logger: logging.Logger, what: str, step: Awaitable[T]) -> T | None:
+    """Returns the result of a step. None if the store or the broker was away or rejected it. The next round tries again."""
+    try:
+        return await step
+    except (Unreachable, StoreFault) as error:
+        logger.warning("%s: %s", what, error)
+        return None

@@ -14,6 +14,7 @@ import logging
 import socket
 import threading
 from collections import Counter
+from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
 
@@ -36,6 +37,10 @@ PORTS = 100
 """Several processes on a host try this many ports, one after the other."""
 BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 60.0, 300.0, 3600.0)
 """The upper limits of the histograms' buckets, in seconds."""
+_COUNTERS = {
+    "ended": ("rota_attempts", "Ended attempts, by outcome", "outcome"),
+    "superseded": ("rota_superseded_writes", "Writes that the store has rejected", "write"),
+}
 _HELP = {
     "schedule": "Time from due to claimed by a scheduler",
     "queue": "Time from claimed to begun by a worker",
@@ -44,62 +49,50 @@ _HELP = {
 }
 
 
+@dataclass(eq=False)
 class Collector:
     """Turns the figures of a member into metrics. Labels have few values: kinds, outcomes, problems and handlers."""
 
-    def __init__(self, stats: Stats, kind: MemberKind, handlers: Collection[str] = ()) -> None:
-        self._handlers = handlers
-        self._stats = stats
-        self._kind = kind
+    stats: Stats
+    kind: MemberKind
+    handlers: Collection[str] = ()
 
     def collect(self) -> Iterator[Any]:
-        """Yields the metrics."""
         from prometheus_client.core import (  # noqa: PLC0415 - an extra
             CounterMetricFamily,
             GaugeMetricFamily,
             HistogramMetricFamily,
         )
 
-        figures, counted, lags = self._stats.to_json(), *self._stats.totals()
-        attempts = CounterMetricFamily("rota_attempts", "Ended attempts, by outcome", labels=["kind", "outcome"])
-        for outcome, number in _from_zero(counted, "ended").items():
-            attempts.add_metric([self._kind, outcome], number)
-        yield attempts
-        refused = CounterMetricFamily(
-            "rota_superseded_writes", "Writes that the store has rejected", labels=["kind", "write"]
-        )
-        for write, number in _from_zero(counted, "superseded").items():
-            refused.add_metric([self._kind, write], number)
-        yield refused
+        figures, counted, lags = self.stats.to_json(), *self.stats.totals()
+        for counter, (name, text, label) in _COUNTERS.items():
+            events = CounterMetricFamily(name, text, labels=["kind", label])
+            # Each series starts at 0, because Prometheus sees no increase in its first sample.
+            for value, number in {**dict.fromkeys(COUNTERS[counter], 0), **counted[counter]}.items():
+                events.add_metric([self.kind, value], number)
+            yield events
         for name, text in _HELP.items():
             family = HistogramMetricFamily(f"rota_{name}_seconds", text, labels=["kind"])
-            family.add_metric([self._kind], *_histogram(lags[name]))
+            family.add_metric([self.kind], *_histogram(lags[name]))
             yield family
         running = GaugeMetricFamily("rota_running", "Runs that this member executes", labels=["kind"])
-        running.add_metric([self._kind], figures.get("running", 0))
+        running.add_metric([self.kind], figures.get("running", 0))
         yield running
         problems = GaugeMetricFamily(
             "rota_member_degraded", "Problems of this member (see rota status)", labels=["kind", "problem"]
         )
         for problem in figures.get("degraded", ()):
-            problems.add_metric([self._kind, problem], 1)
+            problems.add_metric([self.kind, problem], 1)
         yield problems
         labels = ["handler"]
         durations = HistogramMetricFamily("rota_handler_seconds", "Duration of a handler's attempts", labels=labels)
         failures = CounterMetricFamily("rota_handler_failures", "Failed attempts of a handler", labels=labels)
         deaths = CounterMetricFamily("rota_handler_deaths", "Failed attempts that left a dead run", labels=labels)
-        for handler, counts in (
-            {name: Counter[int]() for name in self._handlers} | self._stats.trends.totals()
-        ).items():
+        for handler, counts in ({name: Counter[int]() for name in self.handlers} | self.stats.trends.totals()).items():
             failures.add_metric([handler], counts.pop(FAILED, 0))
             deaths.add_metric([handler], counts.pop(DEAD, 0))
             durations.add_metric([handler], *_histogram(counts))
         yield from (family for family in (durations, failures, deaths) if family.samples)
-
-
-def _from_zero(counted: Mapping[str, Mapping[str, int]], counter: str) -> dict[str, int]:
-    """All kinds of a counter, also those without an event. Prometheus sees no increase in the first sample of a series."""
-    return {**dict.fromkeys(COUNTERS[counter], 0), **counted[counter]}
 
 
 def _histogram(counts: dict[int, int]) -> tuple[list[tuple[str, float]], float]:
@@ -122,11 +115,6 @@ def health(stats: Stats) -> dict[str, str]:
     ]:
         found["/ready"] = f"not ready: {', '.join(problems)} (see rota status)"
     return found
-
-
-def serve(address: str, stats: Stats, kind: MemberKind) -> ThreadingHTTPServer:
-    """Serves the metrics and the health of a member that has only one process."""
-    return open_port(address, Collector(stats, kind), lambda: health(stats))
 
 
 def open_port(address: str, collector: Any, problems: Callable[[], Mapping[str, str]]) -> ThreadingHTTPServer:
@@ -165,7 +153,6 @@ def open_port(address: str, collector: Any, problems: Callable[[], Mapping[str, 
             """Logs nothing."""
 
     server = _listen(address, Handler)
-    server.daemon_threads = True
     what = "health is also" if collector is None else "metrics and health are"
     log.info("%s at http://%s:%s/", what, *server.server_address[:2])
     threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()

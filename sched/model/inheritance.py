@@ -18,7 +18,7 @@ META_LIMIT = 4096
 """The size limit of `meta`, in bytes of JSON."""
 
 
-class Parent(NamedTuple):
+class Inheritance(NamedTuple):
     """What a run hands to the jobs that it submits. `meta` and `dead` are those of its policy."""
 
     tenant: str | None
@@ -26,14 +26,14 @@ class Parent(NamedTuple):
     dead: str | None
 
 
-PARENT: ContextVar[Parent | None] = ContextVar("parent", default=None)
-"""The run that is submitting in this thread or task. None if there is none, or if it has nothing to hand on."""
+INHERITANCE: ContextVar[Inheritance | None] = ContextVar("inheritance", default=None)
+"""That of the run that is submitting in this thread or task. None if there is no run, or if it has nothing to hand on."""
 
 
 def carried(call: Call, own: object = None) -> dict[str, Any] | None:
-    """Returns the `meta` of a new job: that of its parent, then that of the app's hooks, then its `own`. The later one wins."""
-    parent, hooks = PARENT.get(), () if call.app is None else call.app.submit_hooks
-    found = dict(parent.meta or {}) if parent else {}
+    """Returns the `meta` of a new job: the inherited one, then that of the app's hooks, then its `own`. The later one wins."""
+    inherited, hooks = INHERITANCE.get(), () if call.app is None else call.app.submit_hooks
+    found = dict(inherited.meta or {}) if inherited else {}
     for hook in hooks:
         found |= _checked(hook(call), f"the result of hook {getattr(hook, '__name__', 'on_submit')}")
     found |= _checked(own, "meta")

@@ -29,7 +29,7 @@ Known = dict[Submission, tuple[tuple[object, ...], "NewJob"]]
 
 
 @dataclass
-class Family:
+class JobGraph:
     """Builds a job with its members. A `Submission` is one job, however many of them need it. Each call is a job of its own.
 
     new_job: builds a job without members.

@@ -21,10 +21,10 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
 from rota.sched.base.tracing import current
-from rota.sched.model.inheritance import PARENT, carried
+from rota.sched.model.inheritance import INHERITANCE, carried
 from rota.sched.model.job import Call, NewJob, OnConflict
 from rota.sched.model.job import Options as Options  # noqa: PLC0414 - other modules import it from here
-from rota.sched.model.job_graph import Family, Known
+from rota.sched.model.job_graph import JobGraph, Known
 from rota.sched.model.policy import NO_POLICY, OWN, Policy, given, policy
 from rota.sched.model.submission import Submission as Submission  # noqa: PLC0414 - as `Options`
 from rota.sched.model.submission import Submittable as Submittable  # noqa: PLC0414 - as `Options`
@@ -96,11 +96,11 @@ def new_job(
         return _plain_job(call, when, own, submitter)
     check_known(options)
     if options.get("needs") is not None or options.get("regardless") is not None:
-        return Family(partial(new_job, scope=scope, submitter=submitter), _member_request).waiter(call, when, options)
+        return JobGraph(partial(new_job, scope=scope, submitter=submitter), _member_request).waiter(call, when, options)
     _check_kinds(call, when)
     check_name(call.handler, "handler")
-    key, name, queue, parent = options.get("key"), options.get("name"), options.get("queue"), PARENT.get()
-    tenant = options.get("tenant", parent.tenant if parent and app is None else None)
+    key, name, queue, inherited = options.get("key"), options.get("name"), options.get("queue"), INHERITANCE.get()
+    tenant = options.get("tenant", inherited.tenant if inherited and app is None else None)
     queue = call.queue if queue is None else queue
     if queue is None:
         raise UsageError(f"the call of {call.handler!r} has no queue: give one, or use handler.call(...)")
@@ -132,14 +132,14 @@ def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
         if meta is not None:
             raise UsageError(f"meta {quoted(meta)} is for jobs that run once: give a schedule such values as arguments")
         return own
-    parent = PARENT.get()
-    context = given({"trace": current(), "meta": carried(call, meta), "dead": parent and parent.dead})
+    inherited = INHERITANCE.get()
+    context = given({"trace": current(), "meta": carried(call, meta), "dead": inherited and inherited.dead})
     return replace(own, **context) if context else own
 
 
 def _carries(call: Call) -> bool:
-    """Whether a job without options may get something from a hook or a parent."""
-    return PARENT.get() is not None or ((app := call.app) is not None and bool(app.submit_hooks))
+    """Whether a job without options may get something from a hook or from the run that submits it."""
+    return INHERITANCE.get() is not None or ((app := call.app) is not None and bool(app.submit_hooks))
 
 
 def _named(call: Call) -> bool:
@@ -173,12 +173,12 @@ def _plain_job(call: Any, when: When, own: Policy, submitter: str | None = None)
     )
 
 
-def graph(known: Known) -> Family:
+def graph(known: Known) -> JobGraph:
     """Builds the jobs of one call of a run, which share the submissions of its other calls."""
-    return Family(new_job, _member_request, known)
+    return JobGraph(new_job, _member_request, known)
 
 
-def new_jobs(items: Iterable[Submittable], shared: Family | None = None) -> list[NewJob]:
+def new_jobs(items: Iterable[Submittable], shared: JobGraph | None = None) -> list[NewJob]:
     """Returns the jobs of a `submit_many`, in order. Raises UsageError for the first invalid item, with its position.
 
     shared: the graph to which all items belong. Otherwise each is on its own.
@@ -207,8 +207,8 @@ def new_jobs(items: Iterable[Submittable], shared: Family | None = None) -> list
             elif options.get("needs") is None:
                 jobs.append(new_job(call, when, **options))
             else:
-                jobs.append((family := Family(new_job, _member_request)).waiter(call, when, options))
-                members += [(n, member) for member in family.made]
+                jobs.append((its_graph := JobGraph(new_job, _member_request)).waiter(call, when, options))
+                members += [(n, member) for member in its_graph.made]
             last = same
         except UsageError as error:
             raise UsageError(f"item {n}: {error}") from None

@@ -96,34 +96,23 @@ Otherwise a slow stream of jobs would cost a whole round for each job.
 REST_SECONDS = 0.005
 
 
+@dataclass(eq=False)
 class Dispatcher:
     """Claims and publishes runs under one member id. Use it only in the event loop."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - the parts that the pipeline connects
-        self,
-        store: Store,
-        link: AsyncLink,
-        publisher: Publisher,
-        member: int,
-        trust: Trust,
-        depths: Depths,
-        stats: Stats,
-        *,
-        batch: int,
-        window: int,
-        bundle: int = 0,
-        dispatched: Callable[[Sequence[Dispatch]], None] = lambda _: None,
-    ) -> None:
-        self._dispatched = dispatched
-        self._store = store
-        self._link = link
-        self._publisher = publisher
-        self._member = member
-        self._trust = trust
-        self._depths = depths
-        self._stats = stats
-        self._batch = batch
-        self._window = window
+    store: Store
+    link: AsyncLink
+    publisher: Publisher
+    member: int
+    trust: Trust
+    depths: Depths
+    stats: Stats
+    batch: int
+    window: int
+    bundle: int = 0
+    dispatched: Callable[[Sequence[Dispatch]], None] = lambda _: None
+
+    def __post_init__(self) -> None:
         self._declared: set[str] = set()
         self._todo: list[int] = []
         """The keys of `outstanding` to publish next."""
@@ -136,7 +125,7 @@ class Dispatcher:
         self._active.set()
         self.wake = asyncio.Event()
         """Set when the next round should start at once."""
-        self.bundler = Bundler(depths, bundle)
+        self.bundler = Bundler(self.depths, self.bundle)
         self.outstanding: dict[int, list[Dispatch]] = {}
         """The runs of each unconfirmed message, by the dispatch number of the first."""
         self.unconfirmed = 0
@@ -148,9 +137,9 @@ class Dispatcher:
     @property
     def room(self) -> int:
         """The number of runs that may be claimed now."""
-        if not self._publisher.up or self._publisher.blocked or not self._trust.valid:
+        if not self.publisher.up or self.publisher.blocked or not self.trust.valid:
             return 0
-        return max(0, self._window - self.unconfirmed)
+        return max(0, self.window - self.unconfirmed)
 
     async def run(self, patience: float) -> None:
         """Runs rounds until it is cancelled.
@@ -173,20 +162,20 @@ class Dispatcher:
     async def round(self) -> tuple[int, float]:
         """Claims and publishes once. Returns the number of runs, and the time in seconds until the next round."""
         await self._publish_all()
-        limit = min(self._batch, self.room)
+        limit = min(self.batch, self.room)
         if not limit:
             self._active.set()
             return 0, FULL_SECONDS
-        claimed = await self._link.run(self._store.claim(self._member, self._depths.closed, limit))
+        claimed = await self.link.run(self.store.claim(self.member, self.depths.closed, limit))
         self._active.set()  # ends all pauses, even if it is cleared at once
         if claimed.quiet:
             self._active.clear()
         if claimed.queues is not None:
-            self._depths.know(claimed.queues)
+            self.depths.know(claimed.queues)
         await self.dispatch(claimed.dispatches)
         moved = len(claimed.dispatches)
         if claimed.firing:
-            fired = await self._link.run(self._store.fire(self._member, limit))
+            fired = await self.link.run(self.store.fire(self.member, limit))
             self._count(fired)
             await self.dispatch(fired.dispatches)
             moved += len(fired.dispatches)
@@ -199,29 +188,29 @@ class Dispatcher:
     def _count(self, fired: Fired) -> None:
         for job_id, reason in fired.broken:
             log.error("job %s is paused: %s", job_id, reason)
-        self._stats.ended("cancelled", fired.cancelled)
-        self._stats.ended("skipped", fired.skipped)
+        self.stats.ended("cancelled", fired.cancelled)
+        self.stats.ended("skipped", fired.skipped)
 
     async def dispatch(self, runs: Sequence[Dispatch]) -> None:
         """Publishes runs that the store has assigned to this scheduler."""
         numbers = sorted(d.dispatch for d in runs)
         self.watermark.add(numbers)
-        rising = self._stats.seen(numbers)
+        rising = self.stats.seen(numbers)
         if runs and rising == self.numbers_back:
             self.numbers_back = not rising
             if not rising:
                 log.error("the store repeats dispatch numbers: was it restored from a backup? Run `rota doctor`")
         self.unconfirmed += len(runs)
-        self._dispatched(runs)
+        self.dispatched(runs)
         for bundle in self.bundler.pack(sorted(runs)):
             self.outstanding[bundle[0].dispatch] = bundle
             self._todo.append(bundle[0].dispatch)
-            self._depths.published(bundle[0].queue, len(bundle))
+            self.depths.published(bundle[0].queue, len(bundle))
         await self._publish_all()
 
     async def _publish_all(self) -> None:
         """Publishes all runs in `_todo`. If it is cancelled, the next call continues."""
-        if not self._todo or not self._publisher.up:
+        if not self._todo or not self.publisher.up:
             return
         numbers = list(self._todo)
         await self._declare({self.outstanding[n][0].queue for n in numbers if n in self.outstanding})
@@ -231,13 +220,13 @@ class Dispatcher:
                 self._publish(number)
 
     def _publish(self, number: int) -> None:
-        if not self._trust.valid:  # another scheduler may have it now; otherwise it waits for the next heartbeat
+        if not self.trust.valid:  # another scheduler may have it now; otherwise it waits for the next heartbeat
             self._later(number)
             return
         runs = self.outstanding[number]
         try:
             message = Outgoing(JOBS, work_queue(runs[0].queue), encode(*runs), str(number))
-            self._publisher.publish(message, partial(self._settled, number))
+            self.publisher.publish(message, partial(self._settled, number))
         except UsageError as error:  # a bug in Rota, because stored names are valid
             log.error("dispatch %s cannot be published: %s", number, error)  # noqa: TRY400 - the message is enough
             self._later(number)
@@ -253,7 +242,7 @@ class Dispatcher:
             self.unroutable.discard(queue)
             self._confirmed.set()
             return
-        self._stats.republished(outcome.value)
+        self.stats.republished(outcome.value)
         if outcome is Publish.RETURNED:
             self._declared.discard(queue)
             self.unroutable.add(queue)
@@ -273,7 +262,7 @@ class Dispatcher:
 
     async def _declare(self, queues: Iterable[str]) -> None:
         for queue in set(queues) - self._declared:
-            drift = await self._publisher.declare_work_queue(queue)
+            drift = await self.publisher.declare_work_queue(queue)
             if drift:
                 log.warning("broker: %s", drift)
             self._declared.add(queue)

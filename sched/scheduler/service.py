@@ -14,10 +14,9 @@ import asyncio
 import gc
 import itertools
 import logging
-import time
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable
+from rota.sched.base.errors import RotaError, Superseded
 from rota.sched.base.ids import NAME, new_job_id
 from rota.sched.broker import open_broker
 from rota.sched.broker.messages import Outgoing
@@ -27,7 +26,7 @@ from rota.sched.gateway.ingest import Ingest
 from rota.sched.gateway.old_queue import OldQueue
 from rota.sched.member import monitor
 from rota.sched.member.heartbeat import Heartbeat, join
-from rota.sched.member.lifecycle import Backoff, every, stop_on_signals, until_first
+from rota.sched.member.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
 from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds
 from rota.sched.scheduler.dead_letters import Collector
@@ -77,8 +76,6 @@ def run_scheduler(settings: Settings) -> int:
 
 
 class Scheduler:
-    """The scheduler process."""
-
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._store = open_store(settings.store)
@@ -86,7 +83,8 @@ class Scheduler:
         self._command_link = self._store.async_link("commands")
         self._stats = Stats()
         if settings.metrics:
-            monitor.serve(settings.metrics, self._stats, "scheduler")
+            collector = monitor.Collector(self._stats, "scheduler")
+            monitor.open_port(settings.metrics, collector, lambda: monitor.health(self._stats))
         broker = open_broker(settings.broker, settings.namespace)
         self._publisher = broker.publisher("rota scheduler publish", self._broker_up)
         self._consumer = broker.consumer("rota scheduler consume", self._consumer_up)
@@ -115,36 +113,27 @@ class Scheduler:
         await commands.start()
         await collector.start()
         await self._consumer.start(store=identity)
-        await self._memberships(stop)
+        await rejoining(lambda: self._try_membership(stop), stop, self._settings.lease)
         retiring.cancel()
         await asyncio.gather(retiring, return_exceptions=True)
         await commands.stop()
         await collector.stop()
         listening.cancel()
         await asyncio.gather(listening, return_exceptions=True)
-        await self._consumer.close()
-        await self._publisher.close()
-        await self._link.close()
-        await self._command_link.close()
+        for each in (self._consumer, self._publisher, self._link, self._command_link):
+            await each.close()
 
-    async def _memberships(self, stop: asyncio.Event) -> None:
-        backoff = Backoff()
-        while not stop.is_set():
-            began = time.monotonic()
-            try:
-                await self._membership(stop)
-            except Superseded as error:
-                self._stats.superseded("claim")
-                log.warning("%s; joining under a new id", error)
-            except RotaError as error:
-                log.warning("membership %s ends: %s", self._member, error)
-            except Exception:
-                log.exception("membership %s ends after an error; the scheduler continues under a new id", self._member)
-            await self._tolerant("leave", self._leave())  # so that other schedulers take over its partitions at once
-            if time.monotonic() - began > self._settings.lease:
-                backoff.reset()
-            if not stop.is_set():
-                await asyncio.sleep(backoff.pause())
+    async def _try_membership(self, stop: asyncio.Event) -> None:
+        try:
+            await self._membership(stop)
+        except Superseded as error:
+            self._stats.superseded("claim")
+            log.warning("%s; joining under a new id", error)
+        except RotaError as error:
+            log.warning("membership %s ends: %s", self._member, error)
+        except Exception:
+            log.exception("membership %s ends after an error; the scheduler continues under a new id", self._member)
+        await tolerant(log, "leave", self._leave())  # so that other schedulers take over its partitions at once
 
     async def _membership(self, stop: asyncio.Event) -> None:
         """Runs one membership, from joining to leaving."""
@@ -220,7 +209,7 @@ class Scheduler:
         for filling in itertools.cycle((False, True, True, True)):
             if self._publisher.up:
                 closed = self._depths.closed
-                await self._tolerant("depths", self._depths.refresh(self._publisher, filling=filling))
+                await tolerant(log, "depths", self._depths.refresh(self._publisher, filling=filling))
                 if closed - self._depths.closed:
                     self._wake()
             await dispatcher.pause(DEPTH_SECONDS / 4)
@@ -230,18 +219,15 @@ class Scheduler:
             return
         bundler.busy = False
         try:
-            bundler.run_seconds = await self._run_lengths()
+            live = await self._command_link.run(self._store.figures())
+            bundler.run_seconds = {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
         except Exception as error:  # noqa: BLE001 - an edited row must not stop claims, which work without these figures
             log.warning("cannot read the lengths of recent runs: %s", error)
-
-    async def _run_lengths(self) -> dict[str, float | None]:
-        live = await self._command_link.run(self._store.figures())
-        return {queue: run_seconds(live, queue) for each in live for queue in each.get("run_s", ())}
 
     async def _sweep(self) -> None:
         """Finds dead members, and the runs that lost their worker or their message."""
         txn = self._store.sweep(self._settings.lease, self._depths.empty, self._settings.reconcile_after)
-        done = await self._tolerant("sweep", self._link.run(txn))
+        done = await tolerant(log, "sweep", self._link.run(txn))
         if done is None or done == Swept():
             return
         log.warning(
@@ -263,7 +249,7 @@ class Scheduler:
 
     async def _publish_events(self, member: int, dispatcher: Dispatcher) -> None:
         while True:
-            await self._tolerant("events", publish_events(self._store, self._command_link, self._publisher, member))
+            await tolerant(log, "events", publish_events(self._store, self._command_link, self._publisher, member))
             await dispatcher.pause(EVENT_SECONDS)
 
     async def _keep_house(self) -> None:
@@ -271,7 +257,7 @@ class Scheduler:
         link = self._store.async_link("housekeeping")
         try:
             work = self._store.keep_house(link, self._settings.history_keep, self._drop_queues)
-            for line in await self._tolerant("housekeeping", work) or ():
+            for line in await tolerant(log, "housekeeping", work) or ():
                 log.info(line)
         finally:
             await link.close()
@@ -283,15 +269,6 @@ class Scheduler:
         queues = {name: work_queue(name) for name in names if NAME.fullmatch(name)}
         gone = await self._publisher.remove(list(queues.values()))
         return [name for name in names if name not in queues or queues[name] in gone]
-
-    @staticmethod
-    async def _tolerant(what: str, step: Any) -> Any:
-        """Returns the result of a step. None if the store or the broker was away or rejected it. The next round tries again."""
-        try:
-            return await step
-        except (Unreachable, StoreFault) as error:
-            log.warning("%s: %s", what, error)
-            return None
 
     async def _consumer_up(self) -> None:
         """Declares the entrance for commands as soon as the queues exist that this process consumes.

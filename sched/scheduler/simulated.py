@@ -67,16 +67,14 @@ class SimulatedScheduler:
                 return found
 
     def _settle_waiters(self) -> bool:
-        """Returns whether anything has changed. A note can open the edge of a redriven member again, which needs another sweep."""
+        """Returns whether anything has changed. A note can open the edge of a redriven member again, which needs another scan."""
         done = _finish(settle_all(keeping_needs(self._store), self._link))
         return bool(done.released or done.cancelled or done.noted)
 
     def beat(self) -> None:
-        """Sends a heartbeat."""
         self._run(self._store.beat(self.member, {}))
 
     def leave(self) -> None:
-        """Ends the membership."""
         self._run(self._store.leave(self.member))
 
     def sweep(self) -> None:

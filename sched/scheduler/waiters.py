@@ -3,7 +3,7 @@
 Workers do not report the end of a member, so a member costs them no more than any other job. Instead, a scheduler *watches* the
 waiters of the jobs that it dispatches: it looks at once, and then with growing pauses. It keeps this list only in memory.
 
-A sweep finds what the watching misses. It reads one page of the open edges each second, and starts again after the last page.
+A scan finds what the watching misses. It reads one page of the open edges each second, and starts again after the last page.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-SWEEP_SECONDS = 1.0
-"""The pause between two steps of the sweep. It is up to five seconds while the store is quiet."""
+SCAN_SECONDS = 1.0
+"""The pause between two steps of the scan. It is up to five seconds while the store is quiet."""
 LOOKS, EDGES = 1000, 10_000
 """The pauses between looks grow, so that a scheduler looks at no more waiters a second, and at no more edges of one."""
 AT_ONCE = 100
@@ -43,7 +43,7 @@ LONGEST_REST = 0.05
 LARGE, FULL = 100, 0.9
 """If this many members of a waiter have ended in one look, it is large. If this share has, the next look follows at once."""
 LATEST = 100
-"""Each step of a long sweep also reads this many edges of the latest waiters, because their notification may not arrive."""
+"""Each step of a long scan also reads this many edges of the latest waiters, because their notification may not arrive."""
 
 
 def pause_for(age: float, watched: int, open_edges: int) -> float:
@@ -85,7 +85,7 @@ class Waiters:
         now = time.monotonic()
         for waiter in waiters:
             self._any = True
-            if self._at.get(waiter, math.inf) > now + SWEEP_SECONDS / 4:
+            if self._at.get(waiter, math.inf) > now + SCAN_SECONDS / 4:
                 self._plan(waiter, now, 0.0)
             self._wake.set()
 
@@ -98,10 +98,10 @@ class Waiters:
             heapq.heappush(self._heap, (at, waiter))
 
     async def run(self, pause: Callable[[float], Awaitable[None]]) -> None:
-        """Works until it is cancelled. `pause` sleeps between the steps of the sweep."""
+        """Works until it is cancelled. `pause` sleeps between the steps of the scan."""
         self._running = True
         try:
-            await until_first(self._follow(), self._sweep(pause))
+            await until_first(self._follow(), self._scan(pause))
         finally:
             self._running = False
 
@@ -114,7 +114,7 @@ class Waiters:
             except Exception as error:  # noqa: BLE001 - an edited row must not stop claims
                 log.warning("needs: %s", error)
                 self._left.clear()
-                await asyncio.sleep(SWEEP_SECONDS)
+                await asyncio.sleep(SCAN_SECONDS)
                 continue
             if looked >= BUSY and not self._large:
                 await asyncio.sleep(min(4 * (time.monotonic() - began), LONGEST_REST))
@@ -186,8 +186,8 @@ class Waiters:
                 self._large.add(waiter)
         return bool(done.noted)
 
-    async def _sweep(self, pause: Callable[[float], Awaitable[None]]) -> None:
-        """The first turn has no pauses, because the hints of the former scheduler are lost. Neither has one that finds work."""
+    async def _scan(self, pause: Callable[[float], Awaitable[None]]) -> None:
+        """The first pass has no pauses, because the hints of the former scheduler are lost. Neither has one that finds work."""
         after: Place | None = None
         first = True
         while True:
@@ -199,7 +199,7 @@ class Waiters:
                 self._any = bool(found or after or self._since)
                 after = edges.next_place(found)
                 worked = await self._act([edge for edge in found if edge.waiter not in self._large], edges.PAGE)
-                if after and after[0] in self._large:  # its looks move faster than the sweep
+                if after and after[0] in self._large:  # its looks move faster than the scan
                     after = after[0], ADDED, "ffffffff-ffff-ffff-ffff-ffffffffffff"
                 first = first and after is not None
             except Exception as error:  # noqa: BLE001 - an edited row must not stop claims
@@ -210,4 +210,4 @@ class Waiters:
             if after is not None and (first or worked):
                 await asyncio.sleep(2 * (time.monotonic() - began))
             else:
-                await pause(SWEEP_SECONDS)
+                await pause(SCAN_SECONDS)

@@ -172,7 +172,7 @@ async def test_mis_17_a_scheduler_that_is_too_slow_skips_old_ticks_and_catches_u
     """
     await year.begin()
     jobs = [year.submit(cron("* * * * *", misfire="skip", grace="90s")) for _ in range(100)]
-    year.dispatcher._batch = 50
+    year.dispatcher.batch = 50
     for minute in range(1, 6):
         year.clock.set(MONDAY + minute * MINUTE + timedelta(seconds=30))
         await year.work()
@@ -181,7 +181,7 @@ async def test_mis_17_a_scheduler_that_is_too_slow_skips_old_ticks_and_catches_u
         return year.house.run(year.house.store.status()).lag["oldest_due_s"]
 
     assert lag() >= 30
-    year.dispatcher._batch = 500
+    year.dispatcher.batch = 500
     year.clock.set(MONDAY + 6 * MINUTE + timedelta(seconds=1))
     await year.work()
     assert lag() == 0

@@ -233,8 +233,8 @@ MUTATIONS = (
         (
             Edit(
                 DISPATCH,
-                "        claimed = await self._link.run(self._store.claim(self._member, self._depths.closed, limit))\n",
-                "        try:\n            claimed = await self._link.run(self._store.claim(self._member, self._depths.closed, limit))\n"
+                "        claimed = await self.link.run(self.store.claim(self.member, self.depths.closed, limit))\n",
+                "        try:\n            claimed = await self.link.run(self.store.claim(self.member, self.depths.closed, limit))\n"
                 "        except Exception:\n            return 0, 1.0\n",
             ),
         ),
@@ -424,13 +424,13 @@ MUTATIONS = (
     Mutation(
         "claims-without-a-lease",
         0,
-        (Edit(DISPATCH, "self._publisher.blocked or not self._trust.valid", "self._publisher.blocked"),),
+        (Edit(DISPATCH, "self.publisher.blocked or not self.trust.valid", "self.publisher.blocked"),),
         (UNIT_DISPATCH + "test_a_scheduler_without_a_valid_lease_claims_and_publishes_nothing",),
     ),
     Mutation(
         "publishes-without-a-lease",
         0,
-        (Edit(DISPATCH, "        if not self._trust.valid:", "        if False:"),),
+        (Edit(DISPATCH, "        if not self.trust.valid:", "        if False:"),),
         (UNIT_DISPATCH + "test_a_scheduler_without_a_valid_lease_claims_and_publishes_nothing",),
     ),
     # Rule 10: dispatch numbers, fences and heartbeats.
@@ -1287,7 +1287,7 @@ MUTATIONS = (
     Mutation(
         "deaths-loop",
         0,
-        (Edit("sched/model/request.py", '"dead": parent and parent.dead', '"dead": None'),),
+        (Edit("sched/model/request.py", '"dead": inherited and inherited.dead', '"dead": None'),),
         ("tests/unit/test_on_dead.py::test_neither_the_job_for_a_death_nor_its_children_cause_another",),
     ),
     Mutation(

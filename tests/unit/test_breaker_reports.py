@@ -8,10 +8,11 @@ from rota import Breaker, Limit
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import PauseLimit, ReportOutcomes
-from rota.workers.breaker_reports import BreakerReports, Outcomes
+from rota.workers.breaker_reports import BreakerReports
 
 SMTP = Limit("smtp", running=5, breaker=Breaker(on=(ConnectionError,)))
 ERROR = json.dumps({"type": "ConnectionError", "message": "away"})
+STORE = SimpleNamespace(limits=lambda change: change)
 
 
 class Link:
@@ -26,9 +27,9 @@ class Link:
         self.changes.append(change)
 
 
-def reports(link, *ends):
+def reports(*ends):
     """Reports that have noted these ends, each a kind and a pause."""
-    made = BreakerReports(SimpleNamespace(limits=lambda change: change), link, 7)
+    made = BreakerReports(7)
     for kind, pause in ends:
         made.record(SMTP, End(None, 1, kind, error=ERROR, hold=pause))
     return made
@@ -39,29 +40,35 @@ def facts(changes, *names):
 
 
 async def test_successes_alone_are_not_reported():
-    await reports(link := Link(), ("succeeded", None)).send()
+    link = Link()
+    await reports(("succeeded", None)).send(STORE, link)
     assert link.changes == []
 
 
 async def test_a_fault_is_reported_once_with_the_outcomes_around_it():
-    made = reports(link := Link(), ("succeeded", None), ("release", None), ("snooze", 0.0), ("retry", None))
-    await made.send()
-    await made.send()
+    link = Link()
+    made = reports(("succeeded", None), ("release", None), ("snooze", 0.0), ("retry", None))
+    await made.send(STORE, link)
+    await made.send(STORE, link)
     assert facts(link.changes, "outcomes") == [(ReportOutcomes, "010")]
 
 
 async def test_the_longest_pause_is_reported_after_an_outage_of_the_store():
-    made = reports(link := Link(), ("snooze", 30.0), ("snooze", 120.0), ("snooze", 5.0))
+    link = Link()
+    made = reports(("snooze", 30.0), ("snooze", 120.0), ("snooze", 5.0))
     link.away = True
     with pytest.raises(Unreachable):
-        await made.send()
+        await made.send(STORE, link)
     link.away = False
-    await made.send()
+    await made.send(STORE, link)
     assert facts(link.changes, "seconds") == [(PauseLimit, 120.0)]
 
 
 def test_each_key_has_its_own_report():
-    outcomes, hooks = Outcomes("me"), Limit("hooks", key="shop", breaker=Breaker(on=(ConnectionError,), per_key=True))
+    outcomes, hooks = (
+        BreakerReports(7),
+        Limit("hooks", key="shop", breaker=Breaker(on=(ConnectionError,), per_key=True)),
+    )
     for pause, key in ((0.0, "a"), (None, None), (0.0, "b"), (0.0, "a"), (60.0, "c")):
         outcomes.record(hooks, End(None, 1, "snooze", error=ERROR, hold=pause, hold_key=key))
     *errors, pause = outcomes.changes()

@@ -51,7 +51,7 @@ async def test_due_schedules_are_fired_in_the_round_that_finds_them():
     dispatcher = a_dispatcher(ScriptedLink(claim=answer(5, firing=True), fire=fired), publisher := SilentPublisher())
     assert await dispatcher.round() == (2, 0.0)
     assert [message.message_id for message in publisher.published] == ["5", "6"]
-    assert dispatcher._stats.to_json()["ended"] == {"skipped": 3, "cancelled": 1}
+    assert dispatcher.stats.to_json()["ended"] == {"skipped": 3, "cancelled": 1}
 
 
 async def test_unconfirmed_dispatches_are_above_the_watermark():
@@ -79,10 +79,10 @@ async def test_messages_without_a_confirm_are_published_again(outcome):
 def degraded(dispatcher):
     """The faults that a scheduler with this dispatcher reports in its member row."""
     service = SimpleNamespace(
-        _publisher=dispatcher._publisher,
+        _publisher=dispatcher.publisher,
         _dispatcher=dispatcher,
         _depths=Depths(1),
-        _stats=dispatcher._stats,
+        _stats=dispatcher.stats,
     )
     return Scheduler._figures(service, VALID)["degraded"]
 
@@ -94,7 +94,7 @@ async def test_unconfirmed_messages_are_counted_and_a_missing_queue_is_reported(
     dispatcher, publisher = await claimed(5, 6)
     publisher.answer(outcome)
     assert degraded(dispatcher) == faults
-    assert dispatcher._stats.to_json()["republished"] == {outcome.value: 2}
+    assert dispatcher.stats.to_json()["republished"] == {outcome.value: 2}
     dispatcher.publish_again()
     await dispatcher.round()
     publisher.answer(Publish.CONFIRMED)
@@ -152,12 +152,12 @@ async def test_a_drain_publishes_the_runs_whose_dispatch_was_cancelled():
 async def test_a_scheduler_without_a_valid_lease_claims_and_publishes_nothing():
     dispatcher, publisher = await claimed(5)
     publisher.answer(Publish.UNKNOWN)
-    dispatcher._trust = SimpleNamespace(valid=False)
+    dispatcher.trust = SimpleNamespace(valid=False)
     assert dispatcher.room == 0
     dispatcher.publish_again()
     await dispatcher.round()
     assert len(publisher.published) == 1
-    dispatcher._trust = VALID
+    dispatcher.trust = VALID
     dispatcher.publish_again()
     await dispatcher.round()
     assert len(publisher.published) == 2
@@ -205,7 +205,7 @@ async def test_a_round_that_hangs_ends_the_membership():
 async def test_a_scheduler_that_cannot_publish_claims_nothing(obstacle):
     dispatcher, publisher = await claimed(5)
     publisher.blocked = obstacle == "blocked"
-    dispatcher._trust = SimpleNamespace(valid=obstacle != "lease")
-    dispatcher._window = 1 if obstacle == "window" else 10
-    dispatcher._link = None
+    dispatcher.trust = SimpleNamespace(valid=obstacle != "lease")
+    dispatcher.window = 1 if obstacle == "window" else 10
+    dispatcher.link = None
     assert (await dispatcher.round())[0] == 0

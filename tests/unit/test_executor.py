@@ -6,6 +6,7 @@ import traceback
 from types import SimpleNamespace
 
 import pytest
+from rota.workers.attempts import attempt as attempts_module
 from rota.workers.running import executor as module
 from rota.workers.running.executor import Executor
 from rota.workers.service import Worker
@@ -22,6 +23,7 @@ class Attempt:
     cancelled = given_up = isolated = False
     started = stopped = None
     run = SimpleNamespace(key="run", attempt=1)
+    timed_out = attempts_module.Attempt.timed_out
 
     def __init__(self, call, *, is_async=False, timeout=None):
         self.call = call

@@ -109,7 +109,7 @@ def test_an_extra_is_installed_only_with_all_its_packages(extra, monkeypatch):
     ("module", "extra", "use"),
     [
         ("jinja2", "web", console.load_server),
-        ("prometheus_client", "metrics", lambda: monitor.serve("127.0.0.1:0", None, "worker")),
+        ("prometheus_client", "metrics", lambda: monitor.open_port("127.0.0.1:0", None, dict)),
         ("pymysql", "mysql", lambda: open_store("mysql://127.0.0.1/jobs").link("test")),
         ("pymysql", "mysql", lambda: open_store("mariadb+pymysql://127.0.0.1/jobs").engine("test", 1)),
         ("aiomysql", "mysql", lambda: open_store("mariadb://127.0.0.1/jobs").async_engine("test", 1)),

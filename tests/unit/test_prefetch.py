@@ -46,6 +46,7 @@ class Bench:
         self.trust = SimpleNamespace(valid=True, left=9.0)
         self.pipeline = SimpleNamespace(
             waiting=0,
+            weighted=None,
             receive=None,
             begun=Counter(),
             bundle_size={},

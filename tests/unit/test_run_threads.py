@@ -10,7 +10,7 @@ import pytest
 from asgiref.sync import sync_to_async
 from rota.sched.handlers.context import CURRENT
 from rota.workers.runtime import run_threads
-from rota.workers.runtime.run_threads import PER_RUN, Lane, Threads
+from rota.workers.runtime.run_threads import PER_RUN, RunThread, Threads
 
 from tests.waiting import BOUND, until, until_async
 
@@ -42,7 +42,7 @@ async def test_a_run_has_a_limited_number_of_threads_and_leaves_the_others_their
 async def test_a_call_is_stuck_once_its_caller_has_given_up(gate, in_thread):
     asyncio.get_running_loop().set_default_executor(threads := Threads())
     began = threading.Event()
-    with Lane().for_asgiref():
+    with RunThread().for_asgiref():
         task = asyncio.create_task(in_thread(lambda: (began.set(), gate.wait(BOUND))))
         await until_async(began.is_set)
         task.cancel()
@@ -55,7 +55,7 @@ async def test_a_call_is_stuck_once_its_caller_has_given_up(gate, in_thread):
 
 async def test_each_run_has_one_thread_for_asgiref_and_a_late_task_still_gets_one():
     async def run():
-        with Lane().for_asgiref():
+        with RunThread().for_asgiref():
             threads = {await sync_to_async(threading.current_thread)() for _ in range(3)}
         return [*threads, await sync_to_async(threading.current_thread)()]
 

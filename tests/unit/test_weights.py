@@ -13,7 +13,7 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import Begins
 from rota.workers.inbox import messages
 from rota.workers.inbox.messages import AWAIT_SECONDS, WeightedQueue
-from rota.workers.inbox.weights import Turns
+from rota.workers.inbox.weights import Strides
 from rota.workers.prefetch import Prefetch
 from rota.workers.service import queue_weights
 
@@ -43,7 +43,7 @@ def assert_shares(turns, weights):
 @given(weights, deals, st.integers(0, 200))
 def test_backlogs_share_the_turns_whatever_came_before(weights, before, most):
     """So no queue starves, and a queue that was idle has saved no turns."""
-    turns = Turns(weights)
+    turns = Strides(weights)
     for each in before:
         turns.deal(*each)
     assert_shares(turns.deal(most, PLENTY)[0], weights)
@@ -51,7 +51,7 @@ def test_backlogs_share_the_turns_whatever_came_before(weights, before, most):
 
 @given(weights, deals)
 def test_no_turn_stays_unused_while_a_run_waits(weights, deals):
-    turns = Turns(weights)
+    turns = Strides(weights)
     for most, waiting in deals:
         dealt, awaited = turns.deal(most, waiting)
         assert (len(dealt), awaited) == (min(most, sum(waiting.values())), None)
@@ -60,24 +60,24 @@ def test_no_turn_stays_unused_while_a_run_waits(weights, deals):
 
 @given(weights, deals)
 def test_the_order_does_not_depend_on_when_expected_messages_arrive(weights, deals):
-    turns, dealt = Turns(weights), []
+    turns, dealt = Strides(weights), []
     for most, waiting in deals:
         some, awaited = turns.deal(most, waiting, QUEUES)
         assert len(some) == most or some.count(awaited) == waiting.get(awaited, 0)
         dealt += some
-    assert dealt == Turns(weights).deal(len(dealt), PLENTY)[0]
+    assert dealt == Strides(weights).deal(len(dealt), PLENTY)[0]
 
 
 @given(weights, st.integers(0, 100), st.integers(0, 100))
 def test_refunded_turns_are_dealt_again(weights, used, unused):
-    turns = Turns(weights)
+    turns = Strides(weights)
     dealt, _ = turns.deal(used + unused, PLENTY)
     turns.refund(dealt[used:])
     assert turns.deal(unused, PLENTY)[0] == dealt[used:]
 
 
 def test_an_idle_queue_does_not_wait_for_the_refunded_turns_of_another():
-    turns = Turns(EIGHT)
+    turns = Strides(EIGHT)
     turns.refund(turns.deal(500, {"bulk": 500})[0])
     assert turns.deal(9, {"bulk": 500, "urgent": 500})[0].count("urgent") == 8
 
@@ -119,7 +119,7 @@ async def test_runs_get_threads_in_the_order_of_their_turns_and_unstarted_ones_k
     assert [each.run for each in bench.submitted] == [each.run for each in attempts]
     bench.pipeline.executor.unstarted = lambda: bench.submitted[1:]
     bench.pipeline.return_unstarted()
-    assert bench.pipeline.weighted.turns.deal(3, PLENTY)[0] == ["b", "a", "b"]
+    assert bench.pipeline.weighted.strides.deal(3, PLENTY)[0] == ["b", "a", "b"]
 
 
 @pytest.mark.parametrize(
@@ -136,13 +136,13 @@ async def test_a_queue_is_expected_while_the_broker_has_its_messages(prefetch, d
     pipeline = weighted_bench()[0].pipeline
     pipeline.weighted.delivering = set(delivering)
     settings = Settings(concurrency=4, prefetch=prefetch)
-    await Prefetch(SimpleNamespace(depths=depths), pipeline, None, "ab", settings, pipeline.weighted)._adapt(full=False)
+    await Prefetch(SimpleNamespace(depths=depths), pipeline, None, "ab", settings)._adapt(full=False)
     assert pipeline.weighted.backlogs == backlogs
 
 
 def test_a_worker_that_was_full_looks_for_the_messages_that_it_has_returned():
     pipeline = Bench(weights=EIGHT).pipeline
-    prefetch = Prefetch(None, pipeline, None, list(EIGHT), Settings(), pipeline.weighted)
+    prefetch = Prefetch(None, pipeline, None, list(EIGHT), Settings())
     for current, competing in ((prefetch.least, []), (1, ["bulk", "urgent"])):
         prefetch._current, pipeline.weighted.delivering = dict.fromkeys(EIGHT, current), set(EIGHT)
         assert prefetch._competing(pipeline.weighted) == competing

@@ -4,8 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 from rota.workers.processes import worker_processes
-from rota.workers.processes.parent_link import State
-from rota.workers.processes.worker_processes import MOST_RETIRED
+from rota.workers.processes.worker_processes import MOST_RETIRED, State
 
 
 class Process:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from rota.sched.base.storable import loads, loads_by_name
 from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.model.attempts import End
-from rota.sched.model.inheritance import Parent
+from rota.sched.model.inheritance import Inheritance
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.states import LOSSES_LIMIT
 from rota.workers.attempts.handover import NOTHING, Pending
@@ -165,18 +165,21 @@ class Attempt:
         return not used and self.pending is NOTHING and self.handler.limit is None
 
     @property
-    def as_parent(self) -> Parent | None:
+    def inheritance(self) -> Inheritance | None:
         """What the jobs inherit that this attempt submits. None if there is nothing."""
         tenant, policy, app = self.run.tenant, self.policy, self.handler.app
         if tenant is None and policy is NO_POLICY:
             return None
-        parent = Parent(tenant if app and app.inherit_tenant else None, policy.meta, policy.dead)
-        return parent if any(parent) else None
+        inherited = Inheritance(tenant if app and app.inherit_tenant else None, policy.meta, policy.dead)
+        return inherited if any(inherited) else None
 
     @property
     def timeout(self) -> float | None:
         """The time limit in seconds, from the job or else from the handler."""
         return self.handler.timeout if self.policy.timeout is None else self.policy.timeout
+
+    def timed_out(self) -> TimeoutError:
+        return TimeoutError(f"attempt {self.run.attempt} did not end within its timeout of {self.timeout:g} s")
 
     def end(self, kind: EndKind, *values: Any, **fields: Any) -> End:
         return End(self.run.key, self.run.fence, kind, *values, **fields)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.topology import JOBS, MAX_DELAY, delay_route, work_queue
 from rota.sched.broker.work import encode
-from rota.workers.inbox.weights import Turns
+from rota.workers.inbox.weights import Strides
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -195,7 +195,7 @@ class WeightedQueue(FairQueue):
 
     def __init__(self, weights: Mapping[str, int]) -> None:
         super().__init__()
-        self.turns = Turns(weights)
+        self.strides = Strides(weights)
         self.backlogs: set[str] = set()
         """The queues that have further messages in the broker. `Prefetch` sets them."""
         self.delivering: set[str] = set()
@@ -212,7 +212,7 @@ class WeightedQueue(FairQueue):
         """Removes and returns up to `most` deliveries. Returns fewer if it is the turn of a message that is on its way."""
         now = time.monotonic()
         expected = {queue for queue in self.backlogs if now < self._awaited.get(queue, math.inf)}
-        turns, awaited = self.turns.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)
+        turns, awaited = self.strides.deal(most, {queue: len(runs) for queue, runs in self._queues.items()}, expected)
         if awaited is not None:
             self._awaited.setdefault(awaited, now + AWAIT_SECONDS)
         return [self._queues[queue].popleft() for queue in turns]

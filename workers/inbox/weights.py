@@ -23,10 +23,10 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
 
-class Turns:
+class Strides:
     """Deals turns to queues by their weights.
 
-    >>> Turns({"urgent": 3, "bulk": 1}).deal(5, {"urgent": 9, "bulk": 9})
+    >>> Strides({"urgent": 3, "bulk": 1}).deal(5, {"urgent": 9, "bulk": 9})
     (['urgent', 'bulk', 'urgent', 'urgent', 'urgent'], None)
     """
 

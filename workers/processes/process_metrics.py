@@ -35,15 +35,15 @@ _CUMULATIVE = {"counter", "histogram", "summary"}
 _OF_WORKER: dict[str, Callable[[float, float], float]] = {"rota_running": operator.add, "rota_member_degraded": max}
 """The gauges that describe the whole worker, each with the function that combines the values of two processes."""
 
-Family = tuple[str, str, str, str, list[tuple[str, dict[str, str], float]]]
+PlainMetric = tuple[str, str, str, str, list[tuple[str, dict[str, str], float]]]
 """A metric's name, help text, type and unit, and its samples with their names, labels and values."""
 
 
-def _combined(families: Iterable[Family]) -> list[Family]:
+def _combined(metrics: Iterable[PlainMetric]) -> list[PlainMetric]:
     """Merges the metrics that have the same name. Leaves out a metric whose name already has another type."""
     heads: dict[str, tuple[str, str, str]] = {}
     values: dict[str, dict[tuple[str, tuple[tuple[str, str], ...]], float]] = {}
-    for name, text, kind, unit, samples in families:
+    for name, text, kind, unit, samples in metrics:
         if heads.setdefault(name, (text, kind, unit))[1] != kind:
             continue
         found = values.setdefault(name, {})
@@ -58,7 +58,7 @@ def _combined(families: Iterable[Family]) -> list[Family]:
     ]
 
 
-def _families(metrics: Iterable[Any], pid: dict[str, str]) -> Iterator[Family]:
+def _plain_metrics(metrics: Iterable[Any], pid: dict[str, str]) -> Iterator[PlainMetric]:
     """Converts metrics of prometheus_client, and adds the label `pid` to those that cannot be combined."""
     for metric in metrics:
         more = {} if metric.type in _CUMULATIVE or metric.name in _OF_WORKER else pid
@@ -76,7 +76,7 @@ def of_app() -> Iterable[Any]:
 @dataclass(eq=False)
 class _Child:
     pipe: Connection
-    report: list[Family] = field(default_factory=list)
+    report: list[PlainMetric] = field(default_factory=list)
     asked: bool = False
     """Whether a request has no answer yet."""
 
@@ -89,11 +89,11 @@ class ProcessMetrics:
     """
 
     def __init__(self, *sources: Callable[[], Iterable[Any]], patience: float = 1.0) -> None:
-        self._own: dict[Callable[[], Iterable[Any]], list[Family]] = {source: [] for source in sources}
+        self._own: dict[Callable[[], Iterable[Any]], list[PlainMetric]] = {source: [] for source in sources}
         self._patience = patience
         self._changed = threading.Condition()
         self._children: set[_Child] = set()
-        self._ended: list[Family] = []
+        self._ended: list[PlainMetric] = []
         """The counts of children that have ended."""
         self._collecting = threading.RLock()
         self._failure = ""
@@ -111,7 +111,7 @@ class ProcessMetrics:
                 metric.add_sample(*sample)
             yield metric
 
-    def _total(self, *, ask: bool) -> list[Family]:
+    def _total(self, *, ask: bool) -> list[PlainMetric]:
         with self._collecting:
             for source in self._own:
                 self._read(source)
@@ -119,11 +119,11 @@ class ProcessMetrics:
                 if ask:
                     self._ask()
                 parts = [*self._own.values(), self._ended, *(child.report for child in self._children)]
-            return _combined(family for part in parts for family in part)
+            return _combined(each for part in parts for each in part)
 
     def _read(self, source: Callable[[], Iterable[Any]]) -> None:
         try:
-            self._own[source] = list(_families(source(), self._pid))
+            self._own[source] = list(_plain_metrics(source(), self._pid))
         except Exception as error:  # a collector of the app may raise anything
             if repr(error) != self._failure:
                 self._failure = repr(error)

@@ -17,7 +17,7 @@ import sys
 import threading
 import time
 from contextlib import nullcontext, suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import RotaError
 from rota.sched.member import monitor
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
-from rota.workers.processes.parent_link import ParentLink, State
 from rota.workers.processes.process_metrics import ProcessMetrics
 
 if TYPE_CHECKING:
@@ -39,7 +38,48 @@ log = logging.getLogger("rota.workers.family")  # users configure this name
 
 MOST_RETIRED = 3
 """The most retired processes for each of `--processes`. At this number, a worn process continues until one of them has ended."""
+REPORT_SECONDS = 0.2
+"""The time between two reports of a worker process."""
 _TEND_SECONDS = 0.1
+
+
+@dataclass(frozen=True)
+class State:
+    """The state that a worker process reports."""
+
+    serving: bool = False
+    """Whether it consumes all its queues."""
+    worn: str | None = None
+    """Why a new process should replace it."""
+    finished: bool = False
+    """Whether it has retired, and its last run has ended."""
+    health: Mapping[str, str] = field(default_factory=lambda: {"/ready": "not ready: the worker is starting"})
+    """Its problems, by the path that reports them."""
+
+
+@dataclass(frozen=True)
+class ParentLink:
+    """A worker process's side of the pipes to its parent.
+
+    control: carries states to the parent, and the order to retire from it.
+    metrics: the pipe for `ProcessMetrics.report_to`. None if the worker serves no metrics.
+    """
+
+    control: Connection
+    metrics: Connection | None
+
+    def report(self, state: Callable[[], State], retire: Callable[[], object]) -> None:
+        """Starts a thread that reports the state, also while the event loop is blocked. It calls `retire` on the parent's order."""
+
+        def run() -> None:
+            with suppress(EOFError, OSError, RuntimeError):  # the parent has ended, or the event loop has closed
+                while True:
+                    self.control.send(state())
+                    if self.control.poll(REPORT_SECONDS):
+                        self.control.recv_bytes()
+                        retire()
+
+        threading.Thread(target=run, name="state", daemon=True).start()
 
 
 class _Process:
@@ -90,7 +130,6 @@ class _Process:
             self._control.send_bytes(b"retire")
 
     def terminate(self) -> None:
-        """Sends SIGTERM."""
         self._process.terminate()
 
     def kill(self) -> None:
@@ -304,13 +343,8 @@ def _sessions_by_ps() -> Iterator[tuple[int, str, int]]:
 
 
 def begin_as_child() -> None:
-    """Prepares a process that Rota has started for handlers."""
-    die_with_parent()
+    """Prepares a process that Rota has started for handlers. It dies with its parent, together with its process group if it leads one."""
     mp.set_start_method(None, force=True)  # it has inherited Rota's "spawn", but the choice is the app's
-
-
-def die_with_parent() -> None:
-    """Makes this process die with its parent, together with its process group if it leads one."""
     parent = mp.parent_process()
     if parent is None:
         return

@@ -19,9 +19,9 @@ from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.exceptions import Cancel, Snooze
 from rota.sched.handlers.hooks import enter
-from rota.sched.model.inheritance import PARENT
+from rota.sched.model.inheritance import INHERITANCE
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
-from rota.workers.runtime.run_threads import Lane
+from rota.workers.runtime.run_threads import RunThread
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     Wait = Callable[[Attempt, Coroutine[Any, Any, Any]], Any]
 
 _WAIT: ContextVar[Wait] = ContextVar("wait")
-WAITING: ContextVar[Lane | None] = ContextVar("waiting", default=None)
-"""The lane of the thread that waits for this coroutine, if that thread serves one."""
+WAITING: ContextVar[RunThread | None] = ContextVar("waiting", default=None)
+"""The thread that waits for this coroutine, if it serves the run's `sync_to_async`."""
 
 
-class Origin:
+class StartVariables:
     """The context variables with which each run begins: those that the app has set at its import and in its worker hooks.
 
     wait: runs a coroutine in the event loop for a sync handler, and returns its value.
@@ -61,7 +61,7 @@ class Origin:
 def call(ctx: Context, attempt: Attempt) -> Any:
     """Calls the handler inside the hooks of its app. Returns a coroutine if the attempt is `in_loop`.
 
-    The call, or else the coroutine, has to run in the variables of an `Origin.copy`.
+    The call, or else the coroutine, has to run in the variables of a `StartVariables.copy`.
     """
     handler, arguments = attempt.handler, attempt.arguments()
     if handler.thread_hook is None:
@@ -74,13 +74,13 @@ def call(ctx: Context, attempt: Attempt) -> Any:
 
 def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     handler, before = attempt.handler, CURRENT.set(ctx)
-    if (parent := attempt.as_parent) is not PARENT.get():
-        PARENT.set(parent)  # the variables are this run's own
+    if (inherited := attempt.inheritance) is not INHERITANCE.get():
+        INHERITANCE.set(inherited)  # the variables are this run's own
     try:
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
             return _invoke(ctx, attempt, arguments)
         with ExitStack() as stack:
-            stack.enter_context(Lane().for_asgiref())
+            stack.enter_context(RunThread().for_asgiref())
             stack.enter_context(_span(ctx, attempt))
             for hook in handler.hooks:
                 stack.enter_context(hook(ctx))
@@ -91,16 +91,16 @@ def _call(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
 
 async def _acall(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     handler, before = attempt.handler, CURRENT.set(ctx)
-    if (parent := attempt.as_parent) is not PARENT.get():
-        PARENT.set(parent)  # the variables are this run's own
+    if (inherited := attempt.inheritance) is not INHERITANCE.get():
+        INHERITANCE.set(inherited)  # the variables are this run's own
     try:
         if not (handler.hooks or tracing.on() or "asgiref.sync" in sys.modules):
-            return await _ainvoke(ctx, attempt, arguments)
+            return await _ainvoke(attempt, handler.invoke, ctx, arguments)
         async with AsyncExitStack() as stack:
-            stack.enter_context(_lane().for_asgiref())
+            stack.enter_context(_thread().for_asgiref())
             stack.enter_context(_span(ctx, attempt))
             await enter(stack, handler.hooks, ctx)
-            return await _ainvoke(ctx, attempt, arguments)
+            return await _ainvoke(attempt, handler.invoke, ctx, arguments)
     finally:
         CURRENT.reset(before)
 
@@ -115,15 +115,15 @@ def _invoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
     _keep_forks_in(depth)
     if type(value) not in lazy_results.PLAIN:
         if lazy_results.awaitable(value):
-            value = _WAIT.get()(attempt, _continue_in_loop(attempt, value))
+            return _WAIT.get()(attempt, _continue_in_loop(attempt, value))
         lazy_results.refuse(attempt.handler.name, value)
     return value
 
 
-async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) -> Any:
+async def _ainvoke(attempt: Attempt, invoke: Callable[..., Any], *args: Any) -> Any:
     depth = forks.depth
     try:
-        value = attempt.handler.invoke(ctx, arguments)
+        value = invoke(*args)
         if type(value) is CoroutineType:  # as nearly always
             value = await value
         if type(value) not in lazy_results.PLAIN:
@@ -138,19 +138,12 @@ async def _ainvoke(ctx: Context, attempt: Attempt, arguments: dict[str, Any]) ->
 
 
 async def _continue_in_loop(attempt: Attempt, value: Any) -> Any:
-    with _lane().for_asgiref():
-        depth = forks.depth
-        try:
-            value = await lazy_results.awaited(value)
-        except BaseException as error:
-            _failed(attempt, depth, error)
-            raise
-        _keep_forks_in(depth)
-        return value
+    with _thread().for_asgiref():
+        return await _ainvoke(attempt, lambda: value)
 
 
-def _lane() -> Lane:
-    return WAITING.get() or Lane()
+def _thread() -> RunThread:
+    return WAITING.get() or RunThread()
 
 
 def _failed(attempt: Attempt, depth: int, error: BaseException) -> None:

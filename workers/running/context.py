@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
-from rota.sched.model.inheritance import PARENT
+from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
 from rota.sched.store.common.needs import waiters
@@ -109,13 +109,13 @@ class RunContext:
 
     def follow(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> None:
         shared = graph({**self._attempt.pending.known})
-        job = self._as_parent(shared.waiter, call, Once() if when is None else when, options)
+        job = self._inheriting(shared.waiter, call, Once() if when is None else when, options)
         self._record(writes.of_jobs([job], shared.known))
 
     def add_members(self, items: Iterable[Submittable]) -> None:
         keeping_needs(self._pools.store)
         shared = graph({**self._attempt.pending.known})
-        jobs = self._as_parent(new_jobs, items, shared)
+        jobs = self._inheriting(new_jobs, items, shared)
         if len(jobs) > MOST_WRITES:
             remedy = "add one member that has the others as its needs"
             raise UsageError(f"{len(jobs)} members are more than the {MOST_WRITES} that a run can add: {remedy}")
@@ -170,21 +170,21 @@ class RunContext:
         return (await run_awaited(self._submit([self._job(call, when, options)], "arun")))[0]
 
     def submit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
-        return run_now(self._submit(self._as_parent(new_jobs, items), "run"))
+        return run_now(self._submit(self._inheriting(new_jobs, items), "run"))
 
     async def asubmit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
-        return await run_awaited(self._submit(self._as_parent(new_jobs, items), "arun"))
+        return await run_awaited(self._submit(self._inheriting(new_jobs, items), "arun"))
 
     def _job(self, call: Call, when: When | None, options: Options) -> NewJob:
-        return self._as_parent(new_job, call, Once() if when is None else when, **options)
+        return self._inheriting(new_job, call, Once() if when is None else when, **options)
 
-    def _as_parent(self, make: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def _inheriting(self, make: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Makes jobs that inherit from this run, also in a thread that the handler has started."""
-        before = PARENT.set(self._attempt.as_parent)
+        before = INHERITANCE.set(self._attempt.inheritance)
         try:
             return make(*args, **kwargs)
         finally:
-            PARENT.reset(before)
+            INHERITANCE.reset(before)
 
     def _submit(self, jobs: Sequence[NewJob], method: Literal["run", "arun"]) -> Work[list[JobRef]]:
         """Stores jobs: all or none in the open transaction, and otherwise batch by batch."""

@@ -21,9 +21,9 @@ from contextvars import copy_context
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rota.workers.running.call_handler import WAITING, Origin
+from rota.workers.running.call_handler import WAITING, StartVariables
 from rota.workers.running.failure_log import in_run, release, where_task, where_thread
-from rota.workers.runtime.run_threads import Lane
+from rota.workers.runtime.run_threads import RunThread
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterable
@@ -59,7 +59,7 @@ class Executor:
 
     def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._origin = Origin(copy_context(), self._wait)
+        self._start_variables = StartVariables(copy_context(), self._wait)
         self._todo: deque[Attempt] = deque()
         self._calls: queue.SimpleQueue[bool] = queue.SimpleQueue()
         """Wakes idle threads. True makes one of them work, False makes one of them end."""
@@ -87,7 +87,7 @@ class Executor:
             isolated = attempt.isolated
             self.runs += not isolated
             if isolated or attempt.in_loop:
-                attempt.variables = self._origin.copy()
+                attempt.variables = self._start_variables.copy()
                 self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=attempt.variables)
             else:
                 self._todo.append(attempt)
@@ -179,7 +179,7 @@ class Executor:
         try:
             if attempt.cancelled:
                 return attempt, None, asyncio.CancelledError()
-            attempt.variables = self._origin.copy()
+            attempt.variables = self._start_variables.copy()
             return attempt, attempt.variables.run(self.context(attempt).call), None
         except BaseException as error:  # noqa: BLE001 - a handler may raise anything, and the thread must survive it
             return attempt, None, error
@@ -199,7 +199,7 @@ class Executor:
         if not self._delivering:
             self._delivering = True
             with suppress(RuntimeError):  # the loop has closed, because the worker is exiting
-                self._loop.call_soon_threadsafe(self._deliver, context=self._origin.copy())
+                self._loop.call_soon_threadsafe(self._deliver, context=self._start_variables.copy())
 
     def _deliver(self) -> None:
         self._delivering = False
@@ -214,20 +214,20 @@ class Executor:
 
     def _wait(self, attempt: Attempt, coroutine: Coroutine[Any, Any, Any]) -> Any:
         """Runs the coroutine of a handler that has a thread. The thread waits for it, and serves its `sync_to_async` meanwhile."""
-        lane = Lane(served=True)
+        thread = RunThread(served=True)
 
         async def run() -> Ended:
             task = asyncio.current_task()
             assert task is not None
             self._tasks[attempt] = task
-            WAITING.set(lane)
+            WAITING.set(thread)
             if attempt.cancelled or attempt.released or attempt.dropped:
                 self.abandon(attempt)
             return await self._in_time(attempt, lambda _: coroutine)
 
         ended = asyncio.run_coroutine_threadsafe(run(), self._loop)
-        ended.add_done_callback(lambda _: lane.close())
-        lane.serve()
+        ended.add_done_callback(lambda _: thread.close())
+        thread.serve()
         _, value, error = ended.result()
         if error is not None:
             raise error
@@ -247,7 +247,7 @@ class Executor:
         except BaseException as error:  # noqa: BLE001 - as above
             if not (limit and limit.expired()):
                 return attempt, None, error
-            late = _timed_out(attempt)
+            late = attempt.timed_out()
             late.__cause__ = error.__cause__ or error  # shows where the handler was waiting
             return attempt, None, late
         finally:
@@ -258,9 +258,5 @@ def _overdue(attempt: Attempt, now: float) -> BaseException | None:
     """Returns the error of an attempt that should have ended PATIENCE seconds ago. None if it still has time."""
     timeout, before = attempt.timeout, now - PATIENCE
     if timeout and attempt.started and attempt.started + timeout < before:
-        return _timed_out(attempt)
+        return attempt.timed_out()
     return asyncio.CancelledError() if attempt.stopped is not None and attempt.stopped < before else None
-
-
-def _timed_out(attempt: Attempt) -> TimeoutError:
-    return TimeoutError(f"attempt {attempt.run.attempt} did not end within its timeout of {attempt.timeout:g} s")

@@ -24,6 +24,7 @@ import os
 import signal
 import socket
 import time
+from dataclasses import dataclass
 from multiprocessing import resource_tracker
 from typing import TYPE_CHECKING, Any
 
@@ -69,6 +70,7 @@ class CannotStart(RotaError):  # noqa: N818 - as above
     """No process could be started for a handler, or it failed to load the app in time."""
 
 
+@dataclass(eq=False)
 class Isolated:
     """A pool of at most `settings.concurrency` processes, plus the successors of worn ones.
 
@@ -76,13 +78,12 @@ class Isolated:
     metrics: receives the app's metrics from the processes.
     """
 
-    def __init__(
-        self, settings: Settings, prepare: Callable[[], None] | None = None, metrics: ProcessMetrics | None = None
-    ) -> None:
-        self._metrics = metrics
-        self._settings = settings
-        self._prepare = prepare
-        self._room = asyncio.Semaphore(settings.concurrency)
+    settings: Settings
+    prepare: Callable[[], None] | None = None
+    metrics: ProcessMetrics | None = None
+
+    def __post_init__(self) -> None:
+        self._room = asyncio.Semaphore(self.settings.concurrency)
         self._idle: list[_Child] = []
         self._waiting: dict[asyncio.Future[_Child | BaseException], float] = {}
         """The attempts that wait for a process, oldest first, each with the monotonic time at which it began to wait."""
@@ -110,7 +111,7 @@ class Isolated:
     async def _run_in(self, child: _Child, attempt: Attempt) -> dict[str, Any] | None:
         """Runs an attempt in the given process and returns its answer. None if the process died before the attempt began."""
         child.runs += 1
-        self._check_wear(child)  # the successor can load the app during the last run
+        self._replace_if_worn(child)  # the successor can load the app during the last run
         try:
             async with asyncio.timeout(attempt.timeout):
                 end = await child.run(attempt)
@@ -122,17 +123,15 @@ class Isolated:
         except BaseException as error:
             await self._end(child)
             if isinstance(error, TimeoutError):
-                late = f"attempt {attempt.run.attempt} did not end within its timeout of {attempt.timeout:g} s"
-                raise TimeoutError(f"{late}: its process was killed") from None
+                raise TimeoutError(f"{attempt.timed_out()}: its process was killed") from None
             raise
         child.used = True
         self._offer(child)
-        self._check_wear(child, end.get("memory", 0))
+        self._replace_if_worn(child, end.get("memory", 0))
         return end
 
-    def _check_wear(self, child: _Child, memory: int = 0) -> None:
-        """Starts a successor if the process is worn."""
-        if not (child.replaced or child in self._worn) and (why := why_worn(self._settings, child.runs, memory)):
+    def _replace_if_worn(self, child: _Child, memory: int = 0) -> None:
+        if not (child.replaced or child in self._worn) and (why := why_worn(self.settings, child.runs, memory)):
             log.info("replacing %s: it %s", child, why)
             self._worn.append(child)
             self._grow()
@@ -164,21 +163,21 @@ class Isolated:
 
     async def _wait(self) -> _Child | BaseException:
         """Waits in line for a process that is free, or for a start that fails."""
-        turn: asyncio.Future[_Child | BaseException] = asyncio.get_running_loop().create_future()
-        self._waiting[turn] = time.monotonic()
+        offer: asyncio.Future[_Child | BaseException] = asyncio.get_running_loop().create_future()
+        self._waiting[offer] = time.monotonic()
         try:
-            while not turn.done():
+            while not offer.done():
                 self._grow()
-                await asyncio.wait([turn], timeout=DOUBLE_SECONDS)
+                await asyncio.wait([offer], timeout=DOUBLE_SECONDS)
         except asyncio.CancelledError:
-            self._waiting.pop(turn, None)
-            if turn.done():
-                self._offer(turn.result())
+            self._waiting.pop(offer, None)
+            if offer.done():
+                self._offer(offer.result())
             for start in self._starting[len(self._waiting) + len(self._worn) :]:
                 if not start.cancelling():
                     start.cancel()
             raise
-        return turn.result()
+        return offer.result()
 
     def _grow(self) -> None:
         """Starts processes for the waiting attempts and the worn processes, as many as may start at this time."""
@@ -215,9 +214,9 @@ class Isolated:
         if isinstance(found, _Child) and found.replaced:
             self._dismiss(found)
         elif self._waiting:
-            turn = next(iter(self._waiting))
-            del self._waiting[turn]
-            turn.set_result(found)
+            offer = next(iter(self._waiting))
+            del self._waiting[offer]
+            offer.set_result(found)
         elif isinstance(found, _Child):
             found.used = True
             self._idle.append(found)
@@ -226,9 +225,9 @@ class Isolated:
             log.warning("a spare process for isolated handlers did not start: %s", found)
 
     async def _start(self) -> _Child:
-        app = self._settings.app
+        app = self.settings.app
         try:
-            child = _Child(self._settings, self._prepare, self._metrics)
+            child = _Child(self.settings, self.prepare, self.metrics)
         except OSError as error:  # for example, the host is out of memory
             raise CannotStart(f"no process for the handler: {error}") from error
         try:
@@ -281,9 +280,7 @@ class _Child:
     replaced = False
     """Whether a successor has loaded the app."""
 
-    def __init__(
-        self, settings: Settings, prepare: Callable[[], None] | None, metrics: ProcessMetrics | None = None
-    ) -> None:
+    def __init__(self, settings: Settings, prepare: Callable[[], None] | None, metrics: ProcessMetrics | None) -> None:
         self._connection, there = socket.socketpair()
         with there, metrics.add_child() if metrics else contextlib.nullcontext() as reports:
             self._process = mp.get_context("spawn").Process(

@@ -40,7 +40,7 @@ from rota.workers.commits.group_commit import end_alone
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory
 from rota.workers.processes.worker_processes import begin_as_child
-from rota.workers.running.call_handler import Origin
+from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
 from rota.workers.running.failure_log import release
 from rota.workers.runtime import event_loop, sentry_scopes
@@ -149,10 +149,10 @@ class _Child:
             if metrics is not None:
                 self._metrics.report_to(metrics)
             self._send({"ready": True})
-            self._serve(app, Origin(variables, lambda _, coroutine: event_loop.run_in(self._loop, coroutine)))
+            self._serve(app, StartVariables(variables, lambda _, coroutine: event_loop.run_in(self._loop, coroutine)))
             event_loop.run_in(self._loop, stack.aclose(), variables)
 
-    def _serve(self, app: App, origin: Origin) -> None:
+    def _serve(self, app: App, start_variables: StartVariables) -> None:
         while True:
             try:
                 name, fields = pickle.load(self._orders)  # noqa: S301 - written by `order`, in the worker
@@ -161,20 +161,20 @@ class _Child:
             if name in app.handlers:
                 self._send({"begun": True})
                 handler = picker(app)(app.handlers[name], fields["delivered"].queue)
-                end, facts = self._execute(_Reporting(handler=handler, **fields), origin)
+                end, facts = self._execute(_Reporting(handler=handler, **fields), start_variables)
                 memory = resident_memory() if self._settings.max_memory else 0
                 self._send({"end": end[2:], "sentry": facts, "memory": memory})
                 self._metrics.report_if_cheap()  # the next attempt may get this process killed
             else:
                 self._send({"failed": f"{self._settings.app} no longer has a handler {name!r}: restart the worker"})
 
-    def _execute(self, attempt: _Reporting, origin: Origin) -> tuple[End, object]:
+    def _execute(self, attempt: _Reporting, start_variables: StartVariables) -> tuple[End, object]:
         """Runs an attempt. Returns its end, and what Sentry knows of a run that dies.
 
         The errors are judged in this process, because many exceptions cannot be pickled.
         """
         attempt.report = lambda name, value: self._send({"set": [name, value]})
-        attempt.variables = origin.copy()
+        attempt.variables = start_variables.copy()
         try:
             value, error = attempt.variables.run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's

@@ -131,7 +131,7 @@ class Threads(ThreadPoolExecutor):
             time.sleep(0.01)
 
 
-class Lane(Executor):
+class RunThread(Executor):
     """The one thread in which a run's calls of `sync_to_async` follow each other.
 
     With `served`, that is the thread which calls `serve`. Otherwise the first call starts one.
@@ -154,12 +154,11 @@ class Lane(Executor):
         return call
 
     def serve(self) -> None:
-        """Runs the calls in this thread, until the lane is closed."""
+        """Runs the calls in the current thread, until `close`."""
         while (call := self._calls.get()) is not None:
             call.run()
-        if sync := sys.modules.get(
-            "asgiref.sync"
-        ):  # or a later `async_to_sync` of this thread would use the worker's loop
+        # Otherwise a later `async_to_sync` of this thread would use the worker's loop.
+        if sync := sys.modules.get("asgiref.sync"):
             vars(sync.SyncToAsync.threadlocal).clear()
 
     def _help(self) -> None:
@@ -173,7 +172,7 @@ class Lane(Executor):
 
     @contextmanager
     def for_asgiref(self) -> Iterator[None]:
-        """Gives this lane the calls of the current context, and closes it at the end."""
+        """Gives this thread the calls of the current context, and closes it at the end."""
         if sync := sys.modules.get("asgiref.sync"):
             sync.SyncToAsync.thread_sensitive_context.set(own := sync.ThreadSensitiveContext())
             sync.SyncToAsync.context_to_thread_executor[own] = self
