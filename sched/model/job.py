@@ -150,7 +150,7 @@ class Call(_OfApp):
 
 Call._like = property(lambda call: call)  # type: ignore[attr-defined]  # noqa: SLF001
 
-INHERITED = {
+SUBMITTED = {
     "queue": "text",
     "handler": "text",
     "tenant": "text",
@@ -158,12 +158,10 @@ INHERITED = {
     "args": "jsonb",
     "policy": "jsonb",
 }
-"""The columns that a job hands to its runs, with their types in Postgres. Dead runs keep them, and a redrive restores them.
-
-The statements of both stores derive from this list. Each name is also a field of `NewJob` and of `Run`.
-docs/contributing/changes.md shows how to add one.
-"""
-INHERITED_BY_HISTORY = tuple(name for name in INHERITED if name != "policy")
+"""The fields of `NewJob` that its runs have, too, with their types in Postgres. docs/contributing/changes.md shows how to add one."""
+INHERITED = {**SUBMITTED, "app": "text", "predecessor": "uuid", "reported_death": "text"}
+"""The columns that a job hands to its runs, and fields of `Run`. Dead runs keep them. The statements of both stores derive from this."""
+INHERITED_BY_HISTORY = tuple(name for name in SUBMITTED if name != "policy")
 """Those that history keeps, too. A run that has ended needs no policy."""
 
 

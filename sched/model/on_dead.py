@@ -77,9 +77,9 @@ def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str
 
 def job_for(run: Run, rows: Sequence[Announced]) -> NewJob | None:
     """Returns the job that reports the death of a run. None if there is no handler for it, or the run itself stems from a death."""
-    policy = json.loads(run.policy or "{}")
-    if "dead" in policy or (to := reaction(run.handler, run.queue, rows)) is None:
+    if run.reported_death is not None or (to := reaction(run.handler, run.queue, rows)) is None:
         return None
+    policy = json.loads(run.policy or "{}")
     error = json.loads(run.errors or "[]")[-1:] or [{}]
     fields = {
         **{name: getattr(run, name) for name in ("job_id", "scheduled_for", "handler", "queue", "tenant", "reason")},

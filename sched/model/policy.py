@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
 from dataclasses import dataclass, fields, replace
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +23,12 @@ NUMBERS = ("attempts", "base", "cap", "retry_for")
 """The fields of a Retry that can be written as JSON."""
 OWN = ("retry", "timeout", "expires", "expect")
 """The fields of a Policy that are options of a submit."""
-_NOTES = ("app", "after", "meta", "dead", "needs")
+TIES = {"app": "app", "needs": "needs", "after": "predecessor", "dead": "reported_death"}
+"""The fields of a Policy that tie a job to something else, each with the column in which a store keeps it.
+
+Requests and the rows for users have them in the policy. `to_columns` and `from_columns` convert between the two forms.
+"""
+_NOTES = (*TIES, "meta")
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +150,22 @@ NO_POLICY = Policy()
 def given(values: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the items whose value is not None. None stands for the default."""
     return {name: value for name, value in values.items() if value is not None}
+
+
+def to_columns(whole: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Returns the column `policy`, as JSON text, and those of TIES, for the result of `Policy.to_json`."""
+    rest = dict(whole or {})
+    ties = {column: rest.pop(name, None) for name, column in TIES.items()}
+    return {**ties, "policy": json.dumps(rest, ensure_ascii=False) if rest else None}
+
+
+def from_columns(row: Any) -> str | None:
+    """Returns the whole policy of a stored job or run, as JSON text."""
+    ties = given({name: getattr(row, column, None) for name, column in TIES.items()})
+    stored: str | None = row.policy
+    with suppress(ValueError, TypeError):  # someone has edited the row, and its reader reports that
+        return json.dumps({**json.loads(stored or "{}"), **ties}, ensure_ascii=False) if ties else stored
+    return stored
 
 
 def policy(

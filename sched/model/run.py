@@ -17,6 +17,7 @@ from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits.gates import only_alone
+from rota.sched.model.policy import from_columns
 from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ class Run(NamedTuple):
     backfill: who has backfilled the tick, and why it was missed.
     paused_by, paused_reason, paused_at: the pause of a held run whose job has no row.
     goes_on: as in `End`.
+    app, predecessor, reported_death: see TIES in `rota.sched.model.policy`.
     """
 
     job_id: str
@@ -95,6 +97,9 @@ class Run(NamedTuple):
     paused_reason: str | None = None
     paused_at: str | None = None
     goes_on: bool = False
+    app: str | None = None
+    predecessor: str | None = None
+    reported_death: str | None = None
 
     @property
     def key(self) -> RunKey:
@@ -178,7 +183,7 @@ class Run(NamedTuple):
             KEPT if len(errors) >= KEPT else sum("interruption" not in error for error in errors),
             seconds_between(self.due_at, str(self.claimed_at)),
             seconds_between(str(self.claimed_at), str(self.begun_at)),
-            self.policy,
+            from_columns(self),
             self.checkpoint,
             self.catchup,
             self.missed,

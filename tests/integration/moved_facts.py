@@ -8,6 +8,8 @@ from rota import App, Client, Limit, RotaError, __version__, after, every
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.model.limits import PauseLimit
+from rota.sched.model.policy import Policy
+from rota.sched.model.request import new_job
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.values import NewMember
 from rota.workers.simulated import SimulatedWorker
@@ -63,7 +65,10 @@ def fill(client):
     client.run(client.store.commit_checkpoint(End(dead.key, dead.fence, "checkpoint", result='{"page": "Łódź"}')))
     members.end(dead, "dead", reason="halfway", error='{"attempt": 1, "type": "OSError", "message": "no"}')
     members.end(runs["ended"], "succeeded")
-    client.submit(work.call("second"), key="document", on_conflict="replace")
+    ids["second"] = client.submit(work.call("second"), key="document", on_conflict="replace").id
+    ids["waiter"] = client.submit(work.call("waiter"), needs=[client.submit(work.call("member"), after("1d"))]).id
+    report = new_job(work.call("report"), after("1d"))._replace(policy=Policy(dead="a run", meta={"app": "mine"}))
+    ids["report"] = client.run(client.store.submit([report]))[0].id
     client.run(client.store.limits(PauseLimit("one", None, "ann")))
     members.end(runs["paused"], "retry", redispatch=True)
     assert members.begin() == {}
@@ -109,6 +114,17 @@ def submit(client):
     return client.submit(work.call("later"), after("1d"), key="later", on_conflict="keep").id
 
 
+def submit_with_needs(client):
+    with suppress(RotaError):
+        return client.submit(work.call("later"), needs=[client.submit(work.call("later"), after("1d"))]).id
+
+
+def pause_successor(client):
+    (run,) = [run for run in client.runs() if run["args"] == {"tag": "second"}]
+    with suppress(RotaError):
+        return client.pause(run["job_id"]).paused
+
+
 def everything(client):
     return [list(rows) for rows in (client.jobs(), client.runs(), client.dead(), client.runs(history=True))]
 
@@ -119,6 +135,10 @@ def check(client, ids, until):
     assert client.run(client.store.trends("handlers", 3600))[1] == [{"app": "kept", "handlers": "packed"}]
     client.apply(app)
     assert client.get("declared").job["paused_reason"] == "not yet"
+    assert client.get(ids["waiter"]).needs["members"] == 1
+    assert client.get(ids["report"]).job["policy"] == {"dead": "a run", "meta": {"app": "mine"}}
+    second = client.get(ids["second"])
+    assert (second.job or second.runs[0])["policy"] == {"after": ids["replaced"]}
 
     backfilled = [
         *client.runs(backfilled=True),

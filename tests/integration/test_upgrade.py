@@ -164,6 +164,10 @@ def test_each_fact_moves_to_its_own_place_and_old_programs_can_store_none_in_the
         assert old("refused") == []
         assert moved_facts.everything(client) == before
         assert client.get(old("submit")).state == "scheduled"
+        waiter, paused = old("submit_with_needs"), old("pause_successor")
+        assert (waiter and client.get(waiter).needs["members"], paused) == (
+            (1, True) if kind == "postgres" else (None, None)
+        )
         moved_facts.check(client, ids, until)
         assert (old("redrive_all"), [run["args"] for run in client.dead()]) == (None, [{"tag": "third"}])
 

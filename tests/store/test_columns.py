@@ -1,16 +1,20 @@
 """The columns that a job hands on are listed once, in `INHERITED`. Every table and every type of row has to agree with that list."""
 
+import json
 import re
+from dataclasses import replace
 
 import psycopg
 import pytest
+from rota.sched.base.ids import new_job_id
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
-from rota.sched.model.edits import Trigger
-from rota.sched.model.job import INHERITED, INHERITED_BY_HISTORY, NewJob
-from rota.sched.model.policy import policy
+from rota.sched.model.edits import Trigger, Update
+from rota.sched.model.job import INHERITED, INHERITED_BY_HISTORY, SUBMITTED, NewJob
+from rota.sched.model.policy import Policy
 from rota.sched.model.run import Run
 from rota.sched.store.postgres import fragments
+from rota.sched.store.postgres.store import PostgresStore
 from rota.sched.store.sql import tables
 from rota.sched.store.views import COLUMNS, JobRow, RunRow
 from rota.sched.timing.schedule import after, every
@@ -20,6 +24,7 @@ from tests.store.stores import on_every_store
 REMEDY = "add the column to INHERITED in sched/model/job.py, and to every table: docs/contributing/changes.md"
 NOT_COPIED = {"scheduled_for", "part", "missed", "paused_by", "paused_reason", "paused_at"}
 """Jobs and runs both have these columns, but each run has values of its own."""
+TIED = Policy(timeout=7.0, app="shop", dead="a run", meta={"needs": "nothing"})
 
 
 def test_the_tables_of_postgres_have_the_listed_columns(store_url):
@@ -54,10 +59,11 @@ def test_both_stores_have_the_same_columns_for_a_job(store_url):
 
 
 def test_the_types_of_rows_have_the_listed_columns():
-    assert {*NewJob._fields} & {*Run._fields} == INHERITED.keys(), REMEDY
+    assert {*NewJob._fields} & {*Run._fields} == SUBMITTED.keys(), REMEDY
+    assert INHERITED.keys() <= {*Run._fields}, REMEDY
     for kind, row, listed in (
-        ("job", JobRow, INHERITED),
-        ("run", RunRow, INHERITED),
+        ("job", JobRow, SUBMITTED),
+        ("run", RunRow, SUBMITTED),
         ("dead", RunRow, INHERITED_BY_HISTORY),
         ("history", RunRow, INHERITED_BY_HISTORY),
     ):
@@ -66,16 +72,16 @@ def test_the_types_of_rows_have_the_listed_columns():
 
 def submitted(house, **fields):
     """Submits a job with its own value in each text column. Returns its id and the values that the list of jobs shows."""
-    texts = {name: f"my-{name}" for name, kind in INHERITED.items() if kind == "text"}
-    job = house.job(**texts | {"submitter": None, "policy": policy(None, "7s", None, None)} | fields)
+    texts = {name: f"my-{name}" for name, kind in SUBMITTED.items() if kind == "text"}
+    job = house.job(**texts | {"submitter": None, "policy": TIED} | fields)
     house.submit(job)
     row = house.future(job.id)
     assert {name: row[name] for name in texts} == {name: getattr(job, name) for name in texts}
-    return job.id, {name: row[name] for name in INHERITED}
+    return job.id, {name: row[name] for name in SUBMITTED}
 
 
 def has(row, values):
-    return all(row[name] == values[name] for name in INHERITED if name in row or name in INHERITED_BY_HISTORY)
+    return all(row[name] == values[name] for name in SUBMITTED if name in row or name in INHERITED_BY_HISTORY)
 
 
 @on_every_store
@@ -95,6 +101,23 @@ def test_a_run_keeps_the_columns_of_its_job_through_death_and_redrive(place, ori
         house.run(house.store.settle([End(begun.key, begun.fence, end)]))
         assert has(*house.find(kind), values)
         house.run(house.store.redrive(DeadFilter(keys=[begun.key]), Redrive("ann")))
+
+
+@on_every_store
+def test_each_tie_of_a_job_has_its_own_column_and_shows_in_its_policy(place):
+    house, before = place.house, new_job_id()
+    tied = replace(TIED, after=before, needs="end")
+    house.submit(job := house.job(policy=tied))
+    house.change(job.id, Update("ann", parts={"timeout": 8}))
+    assert house.future(job.id)["policy"] == replace(tied, timeout=8).to_json()
+    with house.store.engine("test", 1).connect() as connection:
+        table = "rota.job" if isinstance(house.store, PostgresStore) else "rota_job"
+        *ties, rest = connection.exec_driver_sql(
+            f"select app, needs, predecessor, reported_death, policy from {table}"
+        ).one()
+        connection.invalidate()
+    assert [*map(str, ties)] == ["shop", "end", before, "a run"]
+    assert (json.loads(rest) if isinstance(rest, str) else rest) == {"timeout": 8, "meta": {"needs": "nothing"}}
 
 
 @on_every_store

@@ -30,8 +30,6 @@ That is the run's own job if its runs must not overlap, or else the job that it 
 """
 SWEPT = "swept"
 """The entry in the state of a limit whose keys may have rows: the time when idle ones were last deleted."""
-JOB_ID = r"^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
-"""The id of a job, as a regular expression of Python and of Postgres. A policy that someone has edited can have anything else."""
 
 ESCAPED = r'[\x00-\x1f"\\]'
 """The characters that JSON escapes, as a regular expression of Python and of Postgres."""
@@ -134,12 +132,12 @@ class StoredLimit:
 def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None:
     """The queue of a run, and the limits that it has to pass, each with its key, as JSON text. None if there are no limits.
 
-    run: has the columns `job_id`, `queue`, `handler`, `tenant`, `args` and `policy`.
+    run: has the columns `job_id`, `queue`, `handler`, `tenant`, `args` and `predecessor`.
     alone: the runs of its job must not overlap.
     """
     mine = [each for each in limits if each.covers(run.queue, run.handler, run.tenant)]
     found = [_gate(each, run) for each in sorted(mine, key=lambda each: (":" in each.name, each.name))]
-    if job := run.job_id if alone else _replaced(getattr(run, "policy", None)):
+    if job := run.job_id if alone else run.predecessor:
         found.append([f"{JOB}{job}", ""])
     if not found:
         return None
@@ -147,14 +145,6 @@ def gates(limits: Iterable[StoredLimit], run: Any, *, alone: bool) -> str | None
     while len(text := _json([run.queue, *found])) > GATES_LIMIT and len(found) > 1 and ":" not in found[1][0]:
         del found[1]
     return text
-
-
-def _replaced(policy: str | None) -> str | None:
-    """The job for which a run with this policy (JSON text) waits."""
-    with suppress(ValueError, RecursionError, AttributeError, TypeError):
-        found = policy and re.fullmatch(JOB_ID, json.loads(policy).get("after"))
-        return found[0] if found else None
-    return None
 
 
 def is_alone(run: Any) -> bool:

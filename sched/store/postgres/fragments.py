@@ -8,7 +8,8 @@ from rota.sched.base.ids import RunKey
 from rota.sched.model import dead
 from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
-from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, JOB_ID, KEY_JSON, KEY_LIMIT
+from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
+from rota.sched.model.policy import TIES
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
 
 if TYPE_CHECKING:
@@ -69,6 +70,15 @@ JOB_TO_RUN = columns(INHERITED)
 """The columns that a run copies from its job."""
 JOB_TO_HISTORY = columns(INHERITED_BY_HISTORY)
 """The columns that history copies from a job whose tick ends without a run."""
+
+
+def whole_policy(of: str, *, job: bool = False) -> str:
+    """SQL for `rota.sched.model.policy.from_columns`. A trigger of the table `job` does what `to_columns` does."""
+    ties = {name: f"{of}.{column}" for name, column in TIES.items() if job or column in INHERITED}
+    pairs = ", ".join(f"'{name}', {value}" for name, value in ties.items())
+    return f"""case when num_nonnulls({", ".join(ties.values())}) = 0 then {of}.policy
+      else coalesce({of}.policy, '{{}}') || jsonb_strip_nulls(jsonb_build_object({pairs})) end"""
+
 
 _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "begun_at", "lineage", "backfill")
 PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
@@ -152,12 +162,12 @@ def gates(run: str, job_id: str, alone: str, limited: str = "exists (select from
     alone: whether the runs of its job must not overlap.
     limited: a quick test that is true if a stored limit may apply to the run.
     """
-    after = f"{run}.policy ->> 'after' ~ '{JOB_ID}'"
+    after = f"{run}.predecessor is not null"
     return f"""case when {alone} or {after} or {limited} then (
     select (jsonb_build_array({run}.queue) || jsonb_agg(jsonb_build_array(name, key) order by kind, name collate "C"))::text from (
       select l.name, {key_of(run)} as key, (strpos(l.name, ':') > 0)::int as kind
       from rota.limits l where {covers(run)}
-      union all select '{JOB}' || case when {alone} then {job_id}::text else {run}.policy ->> 'after' end, '', 2
+      union all select '{JOB}' || case when {alone} then {job_id} else {run}.predecessor end, '', 2
       where {alone} or {after}) g) end"""
 
 

@@ -25,11 +25,14 @@ create table rota.job (
   queue text not null,
   handler text not null,
   args jsonb not null,
-  policy jsonb,                             -- its own retry, timeout, expires and expect; its meta and trace; and four notes:
-                                            -- app (that declares the schedule), needs (while it waits for other jobs),
-                                            -- after (the replaced job that it waits for), dead (the death that it reports)
+  policy jsonb,                             -- its own retry, timeout, expires and expect; and the meta and trace of its submit
   tenant text,
   submitter text,                           -- the AMQP user; empty for a message without user_id, null for other submits
+  -- What it is tied to.
+  app text,                                 -- the app whose code declares the schedule; `rota apply` changes only these
+  needs text,                               -- success or end, while it waits for that of its members in the table `need`
+  predecessor uuid,                         -- the running job that it has replaced; it does not begin before that has ended
+  reported_death text,                      -- the dead run whose on_dead has caused it; its own death calls no on_dead
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
@@ -63,6 +66,30 @@ create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
 create unique index job_name on rota.job (name) where name is not null;
 
+-- Clients of every release send these four facts as a part of the policy. sched/model/policy.py has the same rule in `to_columns`.
+-- An older client's pause turns a held run into a job without them. A stable function still sees that run.
+create function rota.move_ties() returns trigger language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  if tg_op = 'INSERT' and new.changes is not null then
+    select coalesce(new.predecessor, r.predecessor), coalesce(new.reported_death, r.reported_death)
+    into new.predecessor, new.reported_death
+    from (select) one left join rota.run r on r.job_id = new.id and r.scheduled_for = new.scheduled_for;
+  end if;
+  if jsonb_typeof(new.policy) = 'object' then
+    new.app := coalesce(new.policy ->> 'app', new.app);
+    new.needs := coalesce(new.policy ->> 'needs', new.needs);
+    new.predecessor := coalesce((new.policy ->> 'after')::uuid, new.predecessor);
+    new.reported_death := coalesce(new.policy ->> 'dead', new.reported_death);
+    new.policy := nullif(new.policy - '{app,needs,after,dead}'::text[], '{}');
+  end if;
+  return new;
+end $$;
+
+revoke execute on function rota.move_ties from public;
+
+create trigger move_ties before insert or update of policy on rota.job for each row
+when (new.policy ?| '{app,needs,after,dead}' or new.changes is not null) execute function rota.move_ties();
+
 create table rota.run (
   job_id uuid not null,
   scheduled_for timestamptz not null,
@@ -75,6 +102,9 @@ create table rota.run (
   policy jsonb,
   tenant text,
   submitter text,
+  app text,
+  predecessor uuid,
+  reported_death text,
   -- The claim.
   due_at timestamptz not null,
   claimed_at timestamptz not null,
@@ -174,6 +204,9 @@ create table rota.dead (
   policy jsonb,
   tenant text,
   submitter text,
+  app text,
+  predecessor uuid,
+  reported_death text,
   due_at timestamptz not null,
   claimed_at timestamptz not null,
   catchup boolean not null default false,
@@ -436,16 +469,15 @@ begin
 
   job := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
     placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex');
-  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy)
+  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy, reported_death)
   values (job, get_byte(uuid_send(job), 15) & 63, target ->> 'queue', target ->> 'handler', new.tenant, moment, moment, moment,
     jsonb_build_object(target ->> 'parameter', jsonb_build_object(
       'job_id', new.job_id, 'scheduled_for', tick, 'handler', new.handler, 'queue', new.queue, 'tenant', new.tenant, 'args', new.args,
       'reason', new.reason, 'died_at', to_char(new.died_at at time zone 'utc', rfc3339), 'attempts', new.attempt,
       'redrives', coalesce(jsonb_array_length(new.lineage), 0),
       'error_type', error -> 'type', 'error_message', error -> 'message', 'traceback', error -> 'traceback')),
-    (select jsonb_object_agg(e.key, e.value)
-     from jsonb_each(coalesce(new.policy, '{}') || jsonb_build_object('dead', concat(new.job_id, '@', tick))) e
-     where e.key in ('dead', 'meta', 'trace')));
+    (select jsonb_object_agg(e.key, e.value) from jsonb_each(new.policy) e where e.key in ('meta', 'trace')),
+    concat(new.job_id, '@', tick));
   perform pg_notify('rota_wake', floor(extract(epoch from moment))::bigint::text);
   return null;
 end $$;
@@ -453,7 +485,7 @@ end $$;
 revoke execute on function rota.react_to_death from public;
 
 create trigger on_dead after insert or update of fence on rota.dead for each row
-when (new.policy is null or not new.policy ? 'dead') execute function rota.react_to_death();
+when (new.reported_death is null) execute function rota.react_to_death();
 
 
 -- NEEDS
@@ -613,12 +645,13 @@ alter table rota.run add constraint upgrade_this_client check (
   not (errors -> 0 ? 'backfill' or errors -> -1 @> '{"type": "Paused", "interruption": true}')
   and (paused_by is null or starts_with(limits, '["",')));
 
--- Older clients would drop the backfill of a dead run, and repeat one that has taken effect.
+-- Older clients would drop the backfill and the ties of a dead run, and repeat one that has taken effect.
 create function rota.check_redrive() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
   if exists (select from rota.run where job_id = old.job_id and scheduled_for = old.scheduled_for
       and lineage -> -1 ->> 'died_at' = to_char(old.died_at at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')
-      and (backfill is distinct from old.backfill or errors @> '[{"after_commit": true}]')) then
+      and ((backfill, predecessor, reported_death) is distinct from (old.backfill, old.predecessor, old.reported_death)
+        or errors @> '[{"after_commit": true}]')) then
     raise exception using errcode = 'check_violation', message = 'this client is too old to redrive run ' || old.job_id || ': upgrade it';
   end if;
   return null;
@@ -627,7 +660,8 @@ end $$;
 revoke execute on function rota.check_redrive from public;
 
 create trigger check_redrive after delete on rota.dead for each row
-when (old.backfill is not null or old.errors @> '[{"after_commit": true}]') execute function rota.check_redrive();
+when (num_nonnulls(old.backfill, old.predecessor, old.reported_death) > 0 or old.errors @> '[{"after_commit": true}]')
+execute function rota.check_redrive();
 
 -- Only older clients free a key with this time. They would not see its runner, and start the new job beside it.
 create function rota.keep_runner() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
@@ -647,6 +681,6 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0401');
+insert into rota.migration values ('0402');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

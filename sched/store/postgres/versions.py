@@ -10,13 +10,13 @@ from __future__ import annotations
 from rota.sched.base.errors import NotMigrated
 from rota.sched.base.version import __version__
 
-LATEST = "0401"
+LATEST = "0402"
 """The last migration in this package."""
 
-REQUIRED = "0401"
+REQUIRED = "0402"
 """The last migration without which this code fails."""
 
-STOP = "0401"
+STOP = "0402"
 """The last migration that no earlier member can work with."""
 
 VERSION = "select version_num from rota.migration"

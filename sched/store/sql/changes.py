@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import FORMER_SECONDS
-from rota.sched.model.needs import NEVER
+from rota.sched.model.policy import from_columns, to_columns
 from rota.sched.model.run import claimed, never_ran
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.sql import tables as t
@@ -39,7 +39,7 @@ def cancel_job(store: Base, job_id: str, why: str, now: str) -> Steps[bool]:
     rows = yield Query(sa.select(t.job).where(t.job.c.id == job_id).with_for_update())
     yield from end_jobs([job_id], now)
     for row in rows:
-        tick = row.scheduled_for if row.next_run_at == rfc3339(NEVER) else None
+        tick = row.scheduled_for if row.needs else None
         yield from store.add([never_ran(row, "cancelled", why, now, tick)])
     return bool(rows)
 
@@ -83,6 +83,7 @@ def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob
     now = yield from store.now()
     states = yield Query(sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.ended_at.is_(None)))
     values = {name: getattr(row, name) for name in StoredJob._fields if name not in {"now", "live"}}
+    values["policy"] = from_columns(row)
     for name in ("args", "schedule", "policy", "changes"):
         values[name] = json.loads(values[name] or "null")
     for name in ("created_at", "scheduled_for", "next_run_at"):
@@ -101,7 +102,7 @@ def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None
     changed = {
         **columns,
         "schedule": t.json_text(columns["schedule"]),
-        "policy": t.json_text(columns["policy"]),
+        **to_columns(columns["policy"]),
         "scheduled_for": rfc3339(columns["scheduled_for"]),
         "next_run_at": due if queue == columns["queue"] else max(due, now),
         "paused": paused and by is not None,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter, defaultdict
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
@@ -10,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge, is_waiting
+from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
@@ -134,11 +133,11 @@ def _open_edges(store: Base, rows: Sequence[Any]) -> Steps[list[OpenEdge]]:
 
 def lock_waiters(ids: Sequence[str]) -> Steps[dict[str, bool]]:
     def jobs(some: list[str]) -> Any:
-        return sa.select(_j.id, _j.policy).where(_j.id.in_(some))
+        return sa.select(_j.id, _j.needs).where(_j.id.in_(some))
 
     mine = dict((yield from _by_ids(lambda some: locking(jobs(some), t.job, skip_locked=True), ids)))
     locked = dict((yield from _by_ids(jobs, set(ids) - mine.keys())))
-    return {each: is_waiting(json.loads(mine.get(each) or "{}")) for each in ids if each not in locked}
+    return {each: mine.get(each) is not None for each in ids if each not in locked}
 
 
 def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
@@ -183,10 +182,9 @@ def reopen(waiters: Sequence[str]) -> Steps[set[str]]:
 
 def release(store: Base, waiters: Sequence[str]) -> Steps[None]:
     now, due = (yield from store.now()), []
-    jobs = sa.select(_j.id, _j.policy, _j.scheduled_for)
-    for job_id, text, tick in (yield from _by_ids(lambda ids: jobs.where(_j.id.in_(ids)), waiters)):
-        policy = {name: value for name, value in json.loads(text).items() if name != "needs"}
-        due.append({"its_id": job_id, "policy": t.json_text(policy or None), "next_run_at": max(tick, now)})
+    jobs = sa.select(_j.id, _j.scheduled_for)
+    for job_id, tick in (yield from _by_ids(lambda ids: jobs.where(_j.id.in_(ids)), waiters)):
+        due.append({"its_id": job_id, "needs": None, "next_run_at": max(tick, now)})
     yield Query(sa.update(t.job).where(_j.id == sa.bindparam("its_id")), due)
 
 

@@ -16,6 +16,7 @@ from rota.sched.base.version import __version__
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
+from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.common.find_job import find_job
@@ -295,7 +296,7 @@ def _mapping(row: Any) -> Row:
 
 def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None) -> Row:
     """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
-    stored = _mapping(row)
+    stored: Row = _mapping(row) | {"policy": from_columns(row)}
     more: Row = {
         "queue_paused": queue_paused,
         "overdue": (overdue or {}).get(stored.get("id", "")),

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.model.access import Sender
-from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, repetition
+from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, repetition
 from rota.sched.model.needs import NEVER
 from rota.sched.model.planning import first_due
+from rota.sched.model.policy import to_columns
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.sql import gap_locks
 from rota.sched.store.sql import tables as t
@@ -165,8 +166,8 @@ def job_row(job: NewJob, now: str) -> dict[str, Any]:
     """The row of a new job."""
     row = {
         **dict.fromkeys(column.name for column in t.job.c),
-        **{name: getattr(job, name) for name in ("id", "name", *INHERITED)},
-        "policy": t.json_text(job.policy.to_json() if job.policy else None),
+        **{name: getattr(job, name) for name in ("id", "name", *SUBMITTED)},
+        **to_columns(job.policy.to_json() if job.policy else None),
         "request": job.request if job.name is not None else None,
         "created_at": now,
         "paused": False,

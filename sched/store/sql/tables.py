@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.access import Right
 
-VERSION = 3
+VERSION = 4
 """The version of the schema. Members refuse any other, so only a migration that they cannot work without changes it."""
 
 metadata = sa.MetaData()
@@ -37,9 +37,9 @@ _OPTIONS: dict[str, Any] = {
 
 _JSON = sa.Text().with_variant(LONGTEXT(), "mysql", "mariadb")
 _TYPES = {
-    **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job"), sa.String(36)),
+    **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
-    **dict.fromkeys(("state", "outcome"), sa.String(20)),
+    **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username"), sa.String(255)),
@@ -123,13 +123,17 @@ job = _table(
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left missed zone_data ahead"
-    " paused_by paused_reason paused_at changes",
+    " paused_by paused_reason paused_at changes needs",
     sa.Index("rota_job_due", "queue", "recurring", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
+    sa.CheckConstraint(
+        "needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for",
+        "rota_upgrade_this_client_for_needs",
+    ),
 )
 """The future: jobs that have not ended. `ahead` has the first and the last tick that already ran before the clock was set back.
 
-A schedule is `held` while one of its runs has to end first.
+A schedule is `held` while one of its runs has to end first. The check refuses older clients, which keep `needs` in `policy`.
 """
 
 _RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"

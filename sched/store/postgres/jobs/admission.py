@@ -123,7 +123,7 @@ def _admit(order: str) -> str:
 with {LIVE_MEMBER},
 next as materialized (
   select r.* from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-    select job_id as id, scheduled_for as tick, queue, handler, tenant, args, policy, limits from rota.run r
+    select job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
     where r.ready_at = {HELD} and r.limits = g.limits
     order by {order} limit g.n for update skip locked) r
 ),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
@@ -10,6 +11,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, partition_of
 from rota.sched.model.attempts import KEPT, NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
+from rota.sched.model.policy import to_columns
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
@@ -36,6 +38,7 @@ from rota.sched.store.postgres.fragments import (
     sparse,
     text_array,
     tick,
+    whole_policy,
     with_error,
 )
 from rota.sched.store.postgres.jobs.on_conflict import IS_REPLACED, drop_replaced
@@ -85,7 +88,8 @@ took as (
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
     extract(epoch from r.claimed_at - r.due_at)::float8, extract(epoch from r.begun_at - r.claimed_at)::float8,
-    r.policy::text, coalesce(r.checkpoint::text, case when r.lineage is not null or backfill is not null then ({_COMMITTED}) end),
+    ({whole_policy("r")})::text,
+    coalesce(r.checkpoint::text, case when r.lineage is not null or backfill is not null then ({_COMMITTED}) end),
     r.catchup, r.missed, coalesce(r.errors @> '[{{"type": "LoopBlocked"}}]', false),
     r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null or r.backfill is not null
 )
@@ -262,8 +266,9 @@ with gone as (
   delete from rota.history where job_id = %(id)s and ended_at > now() - interval '7 days' and scheduled_for = %(tick)s
     and fence = %(fence)s and outcome = 'succeeded' returning *
 )
-insert into rota.dead ({PAST}, policy, part, died_at, reason, errors)
-select {PAST}, %(policy)s::jsonb, %(part)s, clock_timestamp(), %(reason)s, {with_error("gone.errors", "x.error")}
+insert into rota.dead ({PAST}, policy, app, predecessor, reported_death, part, died_at, reason, errors)
+select {PAST}, %(policy)s::jsonb, %(app)s, %(predecessor)s::uuid, %(reported_death)s, %(part)s, clock_timestamp(), %(reason)s,
+  {with_error("gone.errors", "x.error")}
 from gone, (select %(error)s::jsonb as error) x
 {DIED_AGAIN}
 """
@@ -385,7 +390,8 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
             batches[_STATEMENTS[end.kind]].append(end)
         elif end.spoiled:
             job_id, at = end.key
-            yield Query(SPOIL, {**end._asdict(), "id": job_id, "tick": at, "part": partition_of(job_id)})
+            policy = to_columns(json.loads(end.policy or "{}"))
+            yield Query(SPOIL, {**end._asdict(), **policy, "id": job_id, "tick": at, "part": partition_of(job_id)})
         else:
             late.append(end)
     yield from _append(late)

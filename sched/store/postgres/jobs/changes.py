@@ -18,6 +18,7 @@ from rota.sched.store.postgres.fragments import (
     late,
     sleeps_past,
     tick,
+    whole_policy,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.postgres.jobs.handlers import ADD_QUEUES
@@ -63,14 +64,15 @@ with gone as (delete from rota.job where id = %(id)s returning *),
 remembered as ({REMEMBER})
 insert into rota.history (ended_at, job_id, scheduled_for, outcome, reason, {JOB_TO_HISTORY}, attempt, losses, due_at)
 select clock_timestamp(), id, scheduled_for, 'cancelled', %(reason)s, {JOB_TO_HISTORY}, 0, 0,
-  case when policy ? 'needs' then scheduled_for else next_run_at end
+  case when needs is not null then scheduled_for else next_run_at end
 from gone returning 1
 """
 
 
 # This waits for a claim that has locked the row. Later claims skip the row.
 LOCK = f"""
-select zone_data, handler, queue, tenant, args, schedule, policy, name, version, coalesce(changes, '[]'), created_at,
+select zone_data, handler, queue, tenant, args, schedule, {whole_policy("job", job=True)},
+  name, version, coalesce(changes, '[]'), created_at,
   scheduled_for, next_run_at, paused, paused_by, runs_left, missed, paused_reason
 from rota.job where id = %(id)s and {may("job")} for update
 """

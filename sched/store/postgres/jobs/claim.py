@@ -149,7 +149,7 @@ READY = f"""
 with {LIVE_MEMBER},
 ready as materialized (
   select r.* from me cross join {_LANES} lane(part, queue, low) cross join lateral (
-    select job_id as id, scheduled_for as tick, ready_at, queue, handler, tenant, args, policy from rota.run r
+    select job_id as id, scheduled_for as tick, ready_at, queue, handler, tenant, args, predecessor from rota.run r
     where r.part = lane.part and r.queue = lane.queue and r.ready_at >= lane.low and r.ready_at <= now()
       and r.{IDLE}
     order by r.ready_at limit %(per_lane)s for update skip locked) r

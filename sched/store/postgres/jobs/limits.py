@@ -41,7 +41,7 @@ on conflict (name) do update set handlers = excluded.handlers, key = excluded.ke
 CLAIMS = "select id from rota.member where kind = 'scheduler' and state = 'live' order by id for update"
 WITHDRAW = f"""
 with x as materialized (
-  select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, policy, state = 'running' as runs from rota.run r
+  select r.job_id as id, r.scheduled_for as tick, queue, handler, tenant, args, predecessor, state = 'running' as runs from rota.run r
   where r.{ALIVE} and (r.ready_at is null or r.dispatch <> 0) and (exists (
     select from rota.limits l where {covers("r")}
       and (l.name = %(name)s or strpos(coalesce(r.limits, ''), jsonb_build_array(l.name, {key_of("r")})::text) = 0))
@@ -63,7 +63,7 @@ on conflict (only_row) do update set after_job = excluded.after_job, after_tick 
 """
 REQUEST_REGATING = "insert into rota.regating (again) values (true) on conflict (only_row) do update set again = true"
 
-_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.policy, r.limits, r.state"
+_RUN = "r.job_id as id, r.scheduled_for as tick, r.queue, r.handler, r.tenant, r.args, r.predecessor, r.limits, r.state"
 _OUTDATED = f"""{gates("x", "x.id", alone("x"))} is distinct from x.limits collate "C\""""
 
 # A paused run gets its gates when it is resumed. A sweep reads the runs from a low watermark on, so the claim of a run that is held no

@@ -94,8 +94,8 @@ OPEN_AFTER = _open(f"({_ALL_OPEN} and {_AFTER} order by {_KEY} limit %(most)s) e
 LAST_OPEN = _open(f"({_ALL_OPEN} order by e.waiter desc, e.place desc, e.member desc limit %(most)s) e")
 
 LOCK = f"""
-select x.id::text, (select true from rota.job j where j.id = x.id and j.policy ? 'needs' for update skip locked),
-  (select j.policy ? 'needs' from rota.job j where j.id = x.id)
+select x.id::text, (select true from rota.job j where j.id = x.id and j.needs is not null for update skip locked),
+  (select j.needs is not null from rota.job j where j.id = x.id)
 from {_IDS}
 """
 
@@ -142,7 +142,7 @@ returning e.waiter::text
 # Claims may pass the due time before the commit, so the notification has it.
 RELEASE = f"""
 with due as (
-  update rota.job j set policy = nullif(j.policy - 'needs', '{{}}'), next_run_at = greatest(j.scheduled_for, clock_timestamp())
+  update rota.job j set needs = null, next_run_at = greatest(j.scheduled_for, clock_timestamp())
   from {_IDS} where {SAME_JOB} returning j.next_run_at
 )
 select pg_notify('{WAKE_CHANNEL}', {late("min(next_run_at)", "true")}) from due

@@ -15,12 +15,11 @@ from typing import TYPE_CHECKING, Any
 from psycopg.types.json import Jsonb
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
-from rota.sched.model.job import INHERITED, KEY_SECONDS, JobRef, NewJob, repetition
+from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
 from rota.sched.model.needs import NEVER
 from rota.sched.model.planning import first_due
 from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.postgres.fragments import (
-    JOB_TO_RUN,
     WAKE_CHANNEL,
     array,
     columns,
@@ -42,7 +41,7 @@ if TYPE_CHECKING:
     from rota.sched.base.errors import Refused
     from rota.sched.store.postgres.jobs.base import Base
 
-_PLAIN = {"id": "uuid", **INHERITED, "tick": "timestamptz", "delay": "float8"}
+_PLAIN = {"id": "uuid", **SUBMITTED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
 _RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_data": "text", "request": "text"}
 """The columns, with their types, for every job, for jobs with a key, and for schedules."""
@@ -52,10 +51,10 @@ _WRITTEN: dict[str, Callable[[Any], object]] = {
     "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
 }
 """Faster ways to write arrays that contain no nulls."""
-INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {JOB_TO_RUN}, created_at"
+INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {columns(SUBMITTED)}, created_at"
 """The beginning of each insert of a submit. Schedules have further columns."""
 _PART = f"get_byte(uuid_send({{}}), 15) %% {PARTITIONS}"
-_COMMON = attrgetter(*(name for name in INHERITED if name != "args"), "when", "key", "name")
+_COMMON = attrgetter(*(name for name in SUBMITTED if name != "args"), "when", "key", "name")
 """The values that jobs share if they are alike."""
 _BETWEEN = "\x1e"
 """Separates the arguments of jobs that are alike. JSON text cannot contain this character."""
@@ -120,7 +119,7 @@ def alike_text(given: tuple[str, ...], *, many: bool, always_wake: bool) -> str:
     rows = f"from unnest((select %(id)s::uuid[]), (select string_to_array(%(args)s, chr({ord(_BETWEEN)})))) i(id, args)"
     insert = f"""{INSERT})
 select {values["id"]}, {_PART.format(values["id"])}, {_times(values["tick"], values["delay"])},
-  {columns(INHERITED, **values)}, clock_timestamp()
+  {columns(SUBMITTED, **values)}, clock_timestamp()
 {rows if many else ""}
 where exists (select from rota.queue q where q.name = {values["queue"]})
 on conflict do nothing"""
@@ -153,7 +152,7 @@ with input as materialized (
 {KEYED if keyed else ""}{NEW_QUEUES if new_queues else ""}stored as (
   {INSERT}{f", {own}" if recurring else ""})
   select i.id, {_PART.format("i.id")}, {_times("i.tick", "i.delay", "i.due" if recurring else "")},
-    {columns(INHERITED, "i")}, clock_timestamp()
+    {columns(SUBMITTED, "i")}, clock_timestamp()
     {", i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
   from input i
   {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
@@ -272,7 +271,7 @@ def _alike(jobs: Sequence[NewJob]) -> bool:
 def _store_alike(jobs: Sequence[NewJob], *, always_wake: bool) -> Steps[list[str]]:
     """Stores jobs that are alike. Returns the ids of those that it has stored."""
     job, many = jobs[0], len(jobs) > 1
-    params = {name: value for name in INHERITED if (value := getattr(job, name)) is not None}
+    params = {name: value for name in SUBMITTED if (value := getattr(job, name)) is not None}
     params["id"] = text_array([each.id for each in jobs]) if many else job.id
     params["args"] = _BETWEEN.join([for_jsonb(each.args) for each in jobs])
     if policy := params.pop("policy"):

@@ -15,7 +15,7 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.create_history_days import DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
-from rota.sched.store.postgres.fragments import ALIVE, HELD, RESULT_MAY_COME, array, quoted, tick
+from rota.sched.store.postgres.fragments import ALIVE, HELD, RESULT_MAY_COME, array, quoted, tick, whole_policy
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
@@ -317,10 +317,8 @@ def _tests(of: _List, which: Filter) -> str:
 
 
 def _columns(kind: RowKind) -> dict[str, str]:
-    def expression(name: str) -> str:
-        return tick(name) if name.endswith("_at") else _EXPRESSIONS.get(name, name)
-
-    return {name: expression(name) for name in COLUMNS[kind].split()}
+    special = _EXPRESSIONS | {"policy": whole_policy("x", job=kind != "run")}
+    return {name: tick(name) if name.endswith("_at") else special.get(name, name) for name in COLUMNS[kind].split()}
 
 
 def _page(day: str, first: int) -> Steps[Page]:
