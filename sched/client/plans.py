@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rota.sched.model.job import JobRef, NewJob
-    from rota.sched.store.protocol import Requests
+    from rota.sched.store.protocol import Store
 
 T = TypeVar("T")
 
@@ -74,7 +74,7 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             resume, value = plan.throw, error
 
 
-def submitting(store: Requests, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:
+def submitting(store: Store, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:
     """Stores jobs in batches. After a lost response it sends the same ids again, so no job is stored twice.
 
     With `connection`, all jobs or none become part of the caller's transaction, and there are no retries.

@@ -189,13 +189,18 @@ class WorkerLimits(Protocol):
 
 
 class MemberFigures(Protocol):
-    """A scheduler with a backlog learns from these how long runs take. The default reads the whole `status`."""
+    """What live members report, such as how long runs take. The defaults read the whole `status`."""
 
     @transaction(reads=True)
     def figures(self) -> Steps[list[Mapping[str, Any]]]:
         """The `stats` of the live members' last heartbeats. The caller needs only `run_s`."""
         view = yield from cast("Any", self).status().steps()
         return [{"run_s": {queue["name"]: queue["run_s"] for queue in view.queues if queue["run_s"] is not None}}]
+
+    def live_members(self) -> Steps[list[Any]]:
+        """The kind, host, pid and version of each live member."""
+        view = yield from cast("Any", self).status().steps()
+        return [(each["kind"], each["host"], each["pid"], each["version"]) for each in view.members]
 
 
 class SideEffects(Protocol):

@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rota.sched.base.errors import Refused
 from rota.sched.store.common.needs.submit import keeping_needs, with_members
+from rota.sched.store.common.older_members import FEATURES, refuse_new_features
 from rota.sched.store.transaction import Query, Steps, Transaction
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.model.job import JobRef, NewJob
-    from rota.sched.store.protocol import Requests
+    from rota.sched.store.protocol import Store
 
 T = TypeVar("T")
 
@@ -21,12 +22,19 @@ BATCH = 1000
 
 
 def submit_jobs(
-    store: Requests, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
+    store: Store, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Transaction[list[JobRef | Refused]]:
     """`Requests.submit` for any jobs. Only those that have members, or are added as members, pass the code of `needs`."""
     if any(job.needs or job.joins for job in jobs):
-        return with_members(keeping_needs(store), jobs, repeated=repeated, own_transaction=own_transaction)
-    return store.submit(jobs, repeated=repeated, own_transaction=own_transaction)
+        submit = with_members(keeping_needs(store), jobs, repeated=repeated, own_transaction=own_transaction)
+    else:
+        submit = store.submit(jobs, repeated=repeated, own_transaction=own_transaction)
+
+    def checked() -> Steps[list[JobRef | Refused]]:
+        yield from refuse_new_features(store, [each for job in jobs for each in job.family])
+        return (yield from submit.steps())
+
+    return submit.with_steps(checked) if FEATURES else submit
 
 
 def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:

@@ -12,7 +12,7 @@ from alembic import command
 from alembic.config import Config
 from psycopg import errors
 from rota.sched.base.errors import Unreachable
-from rota.sched.store.common.stop_for_upgrade import refuse_if_live
+from rota.sched.store.common.older_members import refuse_if_live
 from rota.sched.store.postgres import migrations, versions
 from rota.sched.store.postgres.connections import engines
 from rota.sched.store.postgres.connections.hosts import Hosts

@@ -192,6 +192,7 @@ class PostgresStore(Base):
     listen = notifications.listen
 
     figures = staticmethod(members.figures)
+    live_members = staticmethod(members.live_members)
     join = staticmethod(members.join)
     beat = members.beat
     leave = members.leave

@@ -29,6 +29,11 @@ def join(store: Base, new: NewMember) -> Steps[int]:
     return int(member)
 
 
+def live_members() -> Steps[list[Any]]:
+    m = t.member.c
+    return (yield Query(sa.select(m.kind, m.host, m.pid, m.version).where(m.state == "live").order_by(m.id)))
+
+
 @transaction(reads=True)
 def figures() -> Steps[list[Mapping[str, Any]]]:
     rows = yield Query(sa.select(t.member.c.stats).where(t.member.c.state == "live"))

@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import Unreachable
 from rota.sched.model.access import Right
-from rota.sched.store.common.stop_for_upgrade import refuse_if_live
+from rota.sched.store.common.older_members import refuse_if_live
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.base import CLOCKS
 from rota.sched.store.transaction import Query, Steps

@@ -207,6 +207,7 @@ class SqlStore(Base):
 
     join = members.join
     figures = staticmethod(members.figures)
+    live_members = staticmethod(members.live_members)
     beat = members.beat
     leave = members.leave
     identity = staticmethod(members.identity)

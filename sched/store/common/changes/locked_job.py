@@ -32,6 +32,7 @@ from rota.sched.model.policy import Policy
 from rota.sched.model.request import args_text
 from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
+from rota.sched.store.common.older_members import refuse_new_features
 from rota.sched.timing.edit import Amended, Place, amend
 from rota.sched.timing.plan import Advance
 from rota.sched.timing.recompute import zone_mark
@@ -186,6 +187,7 @@ class LockedJob:
         if new.when != old.when or change.run_now:
             self._refuse_if_waiting()
         yield from self._check_update(new, change)
+        yield from refuse_new_features(self.store, [new])
         if new == old and not change.run_now:
             return self._unchanged(version, changed=False)
         if change.version is not None and change.version != version:

@@ -31,6 +31,10 @@ def figures() -> Steps[list[Mapping[str, Any]]]:
     return [stats for (stats,) in (yield Query("select stats from rota.member where state = 'live'"))]
 
 
+def live_members() -> Steps[list[Any]]:
+    return (yield Query("select kind, host, pid, version from rota.member where state = 'live' order by id"))
+
+
 @transaction()
 def join(new: NewMember) -> Steps[int]:
     """Notifies the schedulers, which then divide the partitions again."""

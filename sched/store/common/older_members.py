@@ -1,0 +1,53 @@
+"""Refuses what live members of an older release would get wrong: a new feature, or a migration that needs a stop."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.errors import Refused
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rota.sched.model.edits import Definition
+    from rota.sched.model.job import NewJob
+    from rota.sched.store.optional import MemberFigures
+    from rota.sched.store.transaction import Steps
+
+
+class Feature(NamedTuple):
+    """Something that a job can ask for, and that members before the release `since`, such as (0, 5), would get wrong."""
+
+    name: str
+    since: tuple[int, int]
+    used_by: Callable[[NewJob | Definition], bool]
+
+
+FEATURES: list[Feature] = []
+"""The features that are newer than the oldest member that can join. After an upgrade with a stop, there are none."""
+
+
+def refuse_new_features(store: MemberFigures, jobs: Sequence[NewJob | Definition]) -> Steps[None]:
+    """Raises Refused if one of the jobs uses a feature that a live member does not know."""
+    for feature in FEATURES:
+        if any(map(feature.used_by, jobs)):
+            members = yield from store.live_members()
+            if older := [each for each in members if tuple(map(int, each[3].split(".")[:2])) < feature.since]:
+                raise Refused(
+                    f"{feature.name} needs Rota {feature.since[0]}.{feature.since[1]}, but these members are older: "
+                    f"{_names(older)}. Upgrade them, and try again"
+                )
+
+
+def refuse_if_live(members: Sequence[Any]) -> None:
+    """Raises Refused unless `members` is empty. Each is a row with a kind, host, pid and version."""
+    if members:
+        raise Refused(
+            f"this upgrade needs a stop, but these members are live: {_names(members)}. Nothing has changed. Stop them, and run "
+            "`rota migrate` again. Jobs wait in the store meanwhile. A member that was killed counts until its lease ends, by "
+            "default after 15 s"
+        )
+
+
+def _names(members: Sequence[Any]) -> str:
+    return ", ".join(f"{kind} {host}:{pid} ({version})" for kind, host, pid, version, *_ in members)
