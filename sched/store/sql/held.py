@@ -41,6 +41,7 @@ def unclaim(store: Base, job_id: str, tick: str) -> Steps[None]:
         "next_run_at": run.due_at,
         "created_at": min(run.due_at, str(run.claimed_at)),
         "version": 1,
+        "missed": None,
     }
     yield Query(sa.insert(t.job), [row])
 

@@ -122,18 +122,21 @@ job = _table(
     "job",
     "id",
     _JOB_REQUIRED,
-    f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left missed zone_data ahead"
+    f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
     " paused_by paused_reason paused_at changes needs",
+    _column("missed", server_default=sa.text("-1")),
     sa.Index("rota_job_due", "queue", "recurring", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
     sa.CheckConstraint(
-        "needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for",
-        "rota_upgrade_this_client_for_needs",
+        "coalesce(missed, 0) >= 0 and"
+        " (needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for)",
+        "rota_upgrade_this_client_for_ties",
     ),
 )
 """The future: jobs that have not ended. `ahead` has the first and the last tick that already ran before the clock was set back.
 
-A schedule is `held` while one of its runs has to end first. The check refuses older clients, which keep `needs` in `policy`.
+A schedule is `held` while one of its runs has to end first. The check refuses two requests of older clients: they keep `needs`
+in `policy`, and they turn a held run into a job without its ties, and without a value for `missed`.
 """
 
 _RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"

@@ -23,8 +23,9 @@ _OF_RUNS: dict[str, tuple[str, Any]] = {
 }
 _OF_JOBS = {**_OF_RUNS, "needs": ("needs", sa.String(20))}
 _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_HAS_NEEDS = (
-    "needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for"
+_IS_NEW = (
+    "coalesce(missed, 0) >= 0 and"
+    " (needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for)"
 )
 
 
@@ -34,7 +35,8 @@ def upgrade() -> None:
     op.execute("update rota_member set state = 'dead', ended_at = beat_at where state = 'live'")
     if not sa.inspect(op.get_bind()).get_check_constraints("rota_job"):
         with op.batch_alter_table("rota_job") as table:
-            table.create_check_constraint("rota_upgrade_this_client_for_needs", _HAS_NEEDS)
+            table.alter_column("missed", server_default=sa.text("-1"), existing_type=sa.Integer())
+            table.create_check_constraint("rota_upgrade_this_client_for_ties", _IS_NEW)
     op.execute("update rota_store set version = 4")
 
 
