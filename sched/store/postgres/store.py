@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.edits import Change
     from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Steps
+    from rota.sched.store.transaction import Steps, Work
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.views import Check
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -293,25 +293,19 @@ class PostgresStore(Base):
         apart(self, make_history())
 
     def drive(self, connection: sa.Connection, txn: Transaction[T]) -> T:
-        if not connection.in_transaction():
-            connection.begin()
-        try:
-            return run_now(driving(_rows(connection), txn.steps()))
-        except errors.ReadOnlySqlTransaction:
-            connection.invalidate()
-            raise
-        except errors.CheckViolation as error:
-            self._add_day(error, error)
-            raise Unreachable(_NO_DAY) from error
+        return run_now(self._drive(connection, connection, txn))
 
     async def adrive(self, connection: AsyncConnection, txn: Transaction[T]) -> T:
-        if not connection.in_transaction():
-            await connection.begin()
         assert connection.sync_connection is not None
+        return await run_awaited(self._drive(connection, connection.sync_connection, txn))
+
+    def _drive(self, connection: sa.Connection | AsyncConnection, sync: sa.Connection, txn: Transaction[T]) -> Work[T]:
+        if not connection.in_transaction():
+            yield connection.begin()
         try:
-            return await run_awaited(driving(_rows(connection.sync_connection), txn.steps()))
+            return (yield from driving(_rows(sync), txn.steps()))
         except errors.ReadOnlySqlTransaction:
-            await connection.invalidate()
+            yield connection.invalidate()
             raise
         except errors.CheckViolation as error:
             self._add_day(error, error)
