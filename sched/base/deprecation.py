@@ -22,7 +22,6 @@ outlet: ContextVar[Callable[[str], None] | None] = ContextVar("outlet", default=
 
 
 def warn(old: str, remedy: str) -> None:
-    """Reports that `old` is deprecated."""
     warn_user(f"{old} is deprecated: {remedy}", DeprecationWarning)
 
 

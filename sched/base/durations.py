@@ -1,6 +1,6 @@
 """Parses and formats durations, instants, sizes and counts.
 
-A duration is a number of seconds, a `timedelta`, or text (durations.py). time_syntax.py has the texts of instants. Python,
+A duration is a number of seconds, a `timedelta`, or text. time_syntax.py has the texts of instants. Python,
 the command line and AMQP all use these functions, so they accept the same values.
 """
 

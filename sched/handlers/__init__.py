@@ -1,1 +1,1 @@
-"""The API for defining handlers: apps, handlers, and the context that a handler receives."""
+"""Handlers, their arguments and results, and the context that a handler receives."""

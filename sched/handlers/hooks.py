@@ -31,7 +31,6 @@ class Hook:
         self._open: Callable[..., Any] = (asynccontextmanager if self.is_async else contextmanager)(function)
 
     def __call__(self, *args: Any) -> Entered:
-        """Returns a context manager for one use."""
         return Entered(self._open(*args))
 
 

@@ -172,16 +172,15 @@ class Settings:
                 raise UsageError(f"no {name}: set {_variable(name)} or give --{name}, for example {_EXAMPLES[name]}")
         return self
 
-    def to_json(self, *, masked: bool = True) -> dict[str, Any]:
-        """Returns all settings. Only a process that passes them to its own child sets `masked=False`, to include passwords."""
+    def to_json(self) -> dict[str, Any]:
+        """Returns all settings, without passwords."""
         value = asdict(self)
         for name in ("queues", "web_operators", "web_names"):
             value[name] = list(value[name])
         for name in ("broker_password", "web_password", "web_read_password"):
-            value[name] = "***" if masked and value[name] else value[name] or None
+            value[name] = "***" if value[name] else None
         for name in ("store", "broker"):
-            url = value[name]
-            value[name] = (mask(url) if masked else url) or None
+            value[name] = mask(value[name]) or None
         for name in ("app", "namespace", "metrics", "web_user_header", "web_prefix"):
             value[name] = value[name] or None
         return value

@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter, defaultdict
+from copy import deepcopy
 from itertools import compress
 from typing import TYPE_CHECKING, Any, get_args
 
@@ -36,11 +37,11 @@ class Stats:
         self._stored: Mapping[str, Any] = {}
         self._values: dict[str, Any] = {}
         self._turned = time.monotonic()
-        self._windows = [_window(), _window()]
-        self._ended_windows = _window()
-        """The histograms of all windows that are over."""
+        self._lags: dict[str, Counter[int]] = {lag: Counter() for lag in get_args(Lag)}
+        self._older, self._newer = deepcopy(self._lags), deepcopy(self._lags)
+        """The histograms as they were at the start of each window."""
         self._forgotten: dict[str, Counter[str]] = {name: Counter() for name in COUNTERS}
-        """The counts that were removed when the counters started over."""
+        """The counts of earlier days and memberships, which the member's row leaves out."""
         self.blocked = 0.0
         """The time for which the event loop has been blocked, in seconds. The heartbeat sets this."""
         self._minutes: defaultdict[int, list[float]] = defaultdict(lambda: [0, 0, 0.0])
@@ -78,9 +79,9 @@ class Stats:
                 minute = self._minutes[int(time.time() // 60)]
                 minute[2] = max(minute[2], longest)
 
-    def superseded(self, what: Refusal, n: int = 1) -> None:
-        """Counts rejected writes: another attempt has taken over the run, or this member was declared dead."""
-        self._count("superseded", what, n)
+    def superseded(self, what: Refusal) -> None:
+        """Counts a rejected write: another attempt has taken over the run, or this member was declared dead."""
+        self._count("superseded", what, 1)
 
     def republished(self, outcome: str) -> None:
         """Counts a publish that was not confirmed and has to be repeated."""
@@ -115,15 +116,14 @@ class Stats:
             self._forget_stored()
 
     def _forget_stored(self) -> None:
-        for name, counter in self._counters.items():
-            counter.subtract(self._stored.get(name, {}))
-            self._forgotten[name].update(self._stored.get(name, {}))
+        for name, forgotten in self._forgotten.items():
+            forgotten.update(self._stored.get(name, {}))
         self._stored = {}
 
     def observe(self, lag: Lag, seconds: Iterable[float]) -> None:
         buckets = list(map(bucket, seconds))
         with self._lock:
-            self._windows[0][lag].update(buckets)
+            self._lags[lag].update(buckets)
 
     def set(self, name: str, value: Any) -> None:
         """Sets a gauge to its current value."""
@@ -133,21 +133,17 @@ class Stats:
     def totals(self) -> tuple[dict[str, Counter[str]], dict[str, Counter[int]]]:
         """Returns all counters and histograms since the start of the process. They never start over."""
         with self._lock:
-            counters = {name: counter + self._forgotten[name] for name, counter in self._counters.items()}
-            windows = (self._ended_windows, *self._windows)
-            return counters, {lag: sum((each[lag] for each in windows), Counter()) for lag in self._ended_windows}
+            return deepcopy(self._counters), deepcopy(self._lags)
 
     def to_json(self) -> dict[str, Any]:
         """Returns all metrics, for the member's row."""
         with self._lock:
             if time.monotonic() - self._turned > WINDOW:
                 self._turned = time.monotonic()
-                for lag_, counts in self._windows[1].items():
-                    self._ended_windows[lag_].update(counts)
-                self._windows = [_window(), self._windows[0]]
-            newer, older = self._windows
-            lag = {name: {str(number): n for number, n in (newer[name] + older[name]).items()} for name in newer}
-            counters = {name: {kind: n for kind, n in counter.items() if n} for name, counter in self._counters.items()}
+                self._older, self._newer = self._newer, deepcopy(self._lags)
+            recent = {name: counts - self._older[name] for name, counts in self._lags.items()}
+            lag = {name: {str(number): n for number, n in counts.items()} for name, counts in recent.items()}
+            counters = {name: dict(counter - self._forgotten[name]) for name, counter in self._counters.items()}
             day = {} if self._day is None else {"day": self._day}
             for minute in [each for each in self._minutes if each <= time.time() // 60 - HOUR]:
                 del self._minutes[minute]
@@ -155,10 +151,6 @@ class Stats:
                 str(minute): [ended, dead, round(late, 3)] for minute, (ended, dead, late) in self._minutes.items()
             }
             return {**day, **counters, "lag": lag, "minutes": minutes, "highest": self._highest, **self._values}
-
-
-def _window() -> dict[str, Counter[int]]:
-    return {lag: Counter() for lag in get_args(Lag)}
 
 
 def average(means: dict[str, float], queue: str, value: float) -> None:
