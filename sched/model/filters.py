@@ -9,9 +9,10 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass
+from datetime import datetime  # noqa: TC003 - `get_type_hints` reads it
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple, TypedDict, TypeVar, get_type_hints
 
 from rota.sched.base.arguments import check_filled, check_storable, check_text, quoted
 from rota.sched.base.durations import utc
@@ -20,7 +21,6 @@ from rota.sched.base.storable import as_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
-    from datetime import datetime
 
 S = TypeVar("S", bound="Selection")
 
@@ -64,45 +64,29 @@ class Selection:
     since, until: bounds for the time when a job was created, or when a run was claimed, died or ended.
     """
 
-    queue: str | None = field(default=None, metadata={"about": About("QUEUE", "Only this queue.")})
-    handler: str | None = field(
-        default=None,
-        metadata={"about": About("HANDLER", "Only this handler. Write APP.HANDLER if several apps have it.")},
-    )
-    tenant: str | None = field(default=None, metadata={"about": About("TENANT", "Only this tenant.")})
-    job: str | None = field(
-        default=None, metadata={"about": About("ID", "Only this job, by id, unique prefix of the id, name or key.")}
-    )
-    args: Mapping[str, str] | None = field(
-        default=None,
-        metadata={
-            "about": About(
-                "NAME=VALUE", "Only with this argument. Can be repeated.", "customer_id=7", "pairs", keyword="arg"
-            )
-        },
-    )
-    error: str | None = field(
-        default=None,
-        metadata={"about": About("TEXT", "Only runs with this text in their errors.", "text", of="runs")},
-    )
-    cause: str | None = field(
-        default=None,
-        metadata={
-            "about": About("CAUSE", "Only dead runs with this cause, as `rota dead --causes` prints it.", of="dead")
-        },
-    )
-    backfilled: bool | None = field(
-        default=None,
-        metadata={"about": About("", "Only the runs of backfills, or only others.", "yes", "flag", "runs")},
-    )
-    since: datetime | None = field(
-        default=None,
-        metadata={"about": About("T", "Only from this time on: RFC 3339, or an age such as 2h.", "2h", "time")},
-    )
-    until: datetime | None = field(
-        default=None,
-        metadata={"about": About("T", "Only up to this time: RFC 3339, or an age such as 2h.", "1h", "time")},
-    )
+    queue: Annotated[str | None, About("QUEUE", "Only this queue.")] = None
+    handler: Annotated[
+        str | None, About("HANDLER", "Only this handler. Write APP.HANDLER if several apps have it.")
+    ] = None
+    tenant: Annotated[str | None, About("TENANT", "Only this tenant.")] = None
+    job: Annotated[str | None, About("ID", "Only this job, by id, unique prefix of the id, name or key.")] = None
+    args: Annotated[
+        Mapping[str, str] | None,
+        About("NAME=VALUE", "Only with this argument. Can be repeated.", "customer_id=7", "pairs", keyword="arg"),
+    ] = None
+    error: Annotated[str | None, About("TEXT", "Only runs with this text in their errors.", "text", of="runs")] = None
+    cause: Annotated[
+        str | None, About("CAUSE", "Only dead runs with this cause, as `rota dead --causes` prints it.", of="dead")
+    ] = None
+    backfilled: Annotated[
+        bool | None, About("", "Only the runs of backfills, or only others.", "yes", "flag", "runs")
+    ] = None
+    since: Annotated[
+        datetime | None, About("T", "Only from this time on: RFC 3339, or an age such as 2h.", "2h", "time")
+    ] = None
+    until: Annotated[
+        datetime | None, About("T", "Only up to this time: RFC 3339, or an age such as 2h.", "1h", "time")
+    ] = None
 
     def __post_init__(self) -> None:
         if self.cause is not None:
@@ -148,8 +132,9 @@ class RunKeywords(JobKeywords, total=False):
     backfilled: bool | None
 
 
-_FIELDS = {each.metadata["about"].keyword or each.name: each for each in fields(Selection)}
-RUN_FILTERS: dict[str, About] = {name: each.metadata["about"] for name, each in _FIELDS.items()}
+_ABOUT = {name: hint.__metadata__[0] for name, hint in get_type_hints(Selection, include_extras=True).items()}
+_FIELDS = {about.keyword or name: name for name, about in _ABOUT.items()}
+RUN_FILTERS: dict[str, About] = {keyword: _ABOUT[name] for keyword, name in _FIELDS.items()}
 """All filters, by the names that users write."""
 JOB_FILTERS = {name: about for name, about in RUN_FILTERS.items() if about.of == "all"}
 LIVE_FILTERS = {name: about for name, about in RUN_FILTERS.items() if about.of != "dead"}
@@ -162,7 +147,7 @@ def checked(keywords: Mapping[str, Any], known: Collection[str] = tuple(RUN_FILT
         raise UsageError(f"unknown filter {min(unknown)!r}: use {', '.join(known)}")
     checks = {"text": _text, "time": utc, "pairs": _pairs, "flag": _flag}
     given = {name: value for name, value in keywords.items() if value is not None and name in _FIELDS}
-    return {_FIELDS[name].name: checks[RUN_FILTERS[name].form](value, name) for name, value in given.items()}  # type: ignore[operator]
+    return {_FIELDS[name]: checks[RUN_FILTERS[name].form](value, name) for name, value in given.items()}  # type: ignore[operator]
 
 
 def _text(value: str, name: str) -> str:
