@@ -5,6 +5,8 @@ Both run the command itself. So they can do nothing that the command line cannot
 
 from __future__ import annotations
 
+import os
+import sys
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.options import option
@@ -27,6 +29,7 @@ class Input(NamedTuple):
 
 
 REASON = Input("reason", "Reason", hint="for the record")
+RATE = Input("rate", "Rate", "10/s", "how many start per second; empty for all at once")
 
 
 class Action(NamedTuple):
@@ -89,26 +92,20 @@ ACTIONS: dict[str, Action] = {
         ],
         ["version"],
     ),
-    "redrive": Action(
-        "redrive",
-        "Redrive",
-        "These dead runs run again, with all their attempts.",
-        [Input("rate", "Rate", "10/s", "how many start per second; empty for all at once")],
-        _DEAD,
-    ),
+    "redrive": Action("redrive", "Redrive", "These dead runs run again, with all their attempts.", [RATE], _DEAD),
     "discard": Action("discard", "Discard", "These dead runs move to history, and never run again.", scope=_DEAD),
     "redrive-members": Action(
         "redrive",
         "Redrive dead members",
         "All dead members of this batch run again, with all their attempts.",
-        [Input("rate", "Rate", "10/s", "how many start per second; empty for all at once")],
+        [RATE],
         ["members-of"],
     ),
     "backfill": Action(
         "backfill",
         "Backfill",
         "The missed ticks of this range run, each under its original time, with the schedule's present arguments.",
-        [Input("rate", "Rate", "10/s", "how many start per second; empty for all at once")],
+        [RATE],
         ["from", "to"],
     ),
     "pause-limit": Action(
@@ -127,8 +124,7 @@ def runs_of(cause: Mapping[str, Any], filters: Mapping[str, str] | None = None) 
     The first and the last death of the row leave out runs that die later, and those that the screen has not searched.
     """
     options = {**(filters or {}), **{name: cause[name] for name in ("queue", "handler", "cause")}}
-    options |= {"since": cause["first_at"], "until": cause["last_at"], "limit": str(cause["runs"])}
-    return options
+    return options | {"since": cause["first_at"], "until": cause["last_at"], "limit": str(cause["runs"])}
 
 
 def command(action: Action, form: Mapping[str, str]) -> list[str]:
@@ -156,3 +152,9 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
     elif not any(form.get(name) for name in action.scope if name != "limit"):
         raise UsageError(f"{action.title} what? The request names no job, run or queue")
     return words
+
+
+def invocation(words: Sequence[str], store: str, **variables: str) -> tuple[list[str], dict[str, str]]:
+    """The arguments and the environment of the process that runs a command."""
+    env = {**os.environ, "ROTA_STORE": store, "ROTA_DEBUG": "", **variables}
+    return [sys.executable, "-m", "rota.cli", *words], env

@@ -16,18 +16,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, get_args
 
 import typer
-from rota.cli.options import MAY_BE_EMPTY, flag
+from rota.cli.options import JSON, MAY_BE_EMPTY, STORE
 from rota.cli.render import output
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import check_filled, check_storable, quoted
 from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.client.client import Client
 from rota.sched.member.settings import Settings
 from typer.core import TyperGroup
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
-
-    from rota.sched.client.client import Client
 
 
 EXIT_CODES = {
@@ -111,16 +110,19 @@ def command(
         in its `**` parameter.
     group: the group to which the command belongs.
 
+    A function with the parameter `client` gets an open client, and its command has the option --store.
+
     Every command also has --json, which the functions in `output` follow. It refuses empty options and arguments, unless their
     type has the mark MAY_BE_EMPTY.
     """
-    shared = {**(options or {}), "json": flag("--json", "Print JSON for scripts: one object, or one object per line.")}
 
     def add(function: Callable[..., None]) -> Callable[..., None]:
+        own = signature(function, eval_str=True, locals={"Client": Client}).parameters
+        shared = {**(options or {}), **(STORE if "client" in own else {}), **JSON}
         parameters = [
             each.replace(kind=Parameter.KEYWORD_ONLY)
-            for each in signature(function, eval_str=True).parameters.values()
-            if each.name not in shared and each.kind != Parameter.VAR_KEYWORD
+            for each in own.values()
+            if each.name not in {*shared, "client"} and each.kind != Parameter.VAR_KEYWORD
         ]
         for name, kind in shared.items():
             default = False if get_args(kind)[0] is bool else None
@@ -129,6 +131,10 @@ def command(
         free = {each.name for each in parameters if MAY_BE_EMPTY in get_args(each.annotation)}
         parameters.append(Parameter("line", Parameter.KEYWORD_ONLY, annotation=typer.Context))
 
+        def with_client(**values: Any) -> None:
+            with client(values.pop("store")) as opened:
+                function(client=opened, **values)
+
         @wraps(function)
         def run(*, line: typer.Context, json: bool, **values: Any) -> None:
             _refuse_empty(line, {name: value for name, value in values.items() if name not in free})
@@ -136,7 +142,7 @@ def command(
             context.run(output.scripted.set, json)
             context.run(deprecation.outlet.set, cache(lambda text: output.complain(_as_typed(text, line))))
             try:
-                context.run(function, **values)
+                context.run(with_client if "client" in own else function, **values)
             except UsageError as error:
                 error.args = (_as_typed(str(error), line),)
                 raise
@@ -191,16 +197,11 @@ def settings(*needed: str, **options: Any) -> Settings:
 
 def client(store: str | None) -> Client:
     """Returns a client for the store. Its name, for the records of changes, is `USER@HOST`."""
-    from rota.sched.client.client import Client  # noqa: PLC0415 - keeps `rota --help` quick
-
     try:
         user = getpass.getuser()
     except (OSError, KeyError):  # a user without a name, as in some containers
         user = str(os.getuid())
     return Client.open(settings("store", store=store).store, f"{user}@{socket.gethostname()}")
-
-
-# Refuses commands that this operating system cannot run.
 
 
 def need_unix(command: str, instead: str = "") -> None:

@@ -12,6 +12,7 @@ from typing import Any
 from rota.cli.render.output import json_line, shown
 from rota.sched.base.masks import mask_text
 from rota.sched.handlers.context import current_run
+from rota.sched.member.lifecycle import enable_own_loggers
 
 _LIMIT = 8000
 """The longest message, and the longest traceback, in characters. A traceback keeps its end."""
@@ -77,8 +78,6 @@ def configure(level: str, *, as_json: bool = False) -> None:
 
 def configure_member(level: str, *, as_json: bool = False) -> None:
     """Sets up logging in a process of a member. A level other than the default holds for Rota even if the app sets its own."""
-    from rota.sched.member.lifecycle import enable_own_loggers  # noqa: PLC0415 - keeps `rota --help` fast
-
     configure(level, as_json=as_json)
     enable_own_loggers()
     if level.lower() != "info":

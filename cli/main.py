@@ -1,41 +1,24 @@
-"""The console script `rota`. Commands import their dependencies only when they run, which keeps `rota --help` fast."""
+"""The console script `rota`. Commands import drivers and other large modules only when they run, which keeps `rota --help` fast."""
 
 from __future__ import annotations
 
 import os
 import sys
+from importlib import import_module
+from pkgutil import iter_modules
 from typing import Annotated
 
 import typer
-from rota.cli.commands import (  # noqa: F401 - they register commands
-    access,
-    apply,
-    backfill,
-    cancel_pause_trigger,
-    config_schema,
-    dev,
-    doctor,
-    events,
-    export,
-    limits,
-    lists,
-    members,
-    parked,
-    preview_load,
-    redrive,
-    scheduler_worker,
-    show_explain,
-    status_top,
-    submit,
-    web,
-)
+from rota.cli import commands
 from rota.cli.common import app, exit_codes
+from rota.sched.base.version import __version__
+
+for module in iter_modules(commands.__path__, f"{commands.__name__}."):
+    import_module(module.name)  # it registers its commands
 
 
 def _show_version(wanted: bool) -> None:  # noqa: FBT001 - Typer calls it this way
     if wanted:
-        from rota.sched.base.version import __version__  # noqa: PLC0415
-
         print(__version__)  # noqa: T201 - this is the command's output
         raise typer.Exit
 

@@ -8,11 +8,17 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
+from rota.cli.render import output
 from rota.sched.base.arguments import MOST, check_filled
 from rota.sched.base.durations import instant, is_bare, rfc3339, seconds
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.time_syntax import time_in_number
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, About, split_pairs
+from rota.sched.model.names import HandlerRow, check_queue
+from rota.sched.model.policy import OWN
+from rota.sched.timing.policies import misfires
+from rota.sched.timing.schedule import When, when_from_json
+from rota.sched.timing.zones import instant_in
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -43,6 +49,11 @@ def flag(name: str, help_text: str) -> Any:
     return Annotated[bool, typer.Option(name, help=help_text)]
 
 
+def repeated(help_text: str, metavar: str | None) -> Any:
+    """An option that can occur any number of times."""
+    return Annotated[list[str] | None, typer.Option(metavar=metavar, help=help_text)]
+
+
 def several(metavar: str, help_text: str) -> Any:
     """An argument that can occur any number of times."""
     return Annotated[list[str] | None, typer.Argument(metavar=metavar, help=help_text)]
@@ -59,8 +70,6 @@ def moment(value: str | None, what: str) -> datetime | None:
     if _AS_LISTED.fullmatch(written):
         return instant(f"{written}Z", what)
     if _DATE.match(written):
-        from rota.sched.timing.zones import instant_in  # noqa: PLC0415 - keeps `rota --help` fast
-
         return instant_in(value, what)
     if written.lower() == "now":
         return datetime.now(UTC)
@@ -74,17 +83,25 @@ def _year(digits: str) -> str | None:
     return f"{digits}-01-01" if re.fullmatch("20(?!00)[0-9]{2}", digits) else None
 
 
-def json_object(value: str | None) -> dict[str, Any] | None:
-    """Parses the JSON object of --args. Raises UsageError if it is invalid."""
+def json_object(param: typer.CallbackParam, value: str | None) -> dict[str, Any] | None:
+    """Parses the JSON object of --args or --meta. Raises UsageError if it is invalid."""
     if value is None:
         return None
+    what, parts = f"{param.opts[0]} is {value!r:.200}", "arguments" if param.name == "args" else "values"
     try:
         found = json.loads(value)
     except (ValueError, RecursionError) as error:
-        raise UsageError(f"--args is {value!r:.200}, not JSON: {error}; quote it, for example '{{\"n\": 1}}'") from None
+        raise UsageError(f"{what}, not JSON: {error}; quote it, for example '{{\"n\": 1}}'") from None
     if not isinstance(found, dict):
-        raise UsageError(f"--args is {value!r:.200}: give a JSON object with the arguments by name")
+        raise UsageError(f"{what}: give a JSON object with the {parts} by name")
     return found
+
+
+def _rate(value: str | None) -> float | None:
+    try:
+        return None if value is None else float(value.removesuffix("/s"))
+    except ValueError:
+        raise UsageError(f"--rate is {value!r}: give a number, for example 10/s") from None
 
 
 STORE = {"store": text("The store. Default: ROTA_STORE, or that of `rota dev` in this folder.", "URL")}
@@ -97,7 +114,7 @@ BROKER = {
 def _filter_option(name: str, about: About) -> Any:
     """The option for a filter."""
     if about.form == "pairs":
-        return Annotated[list[str] | None, typer.Option(metavar=about.metavar, help=about.help)]
+        return repeated(about.help, about.metavar)
     if about.form == "flag":
         return Annotated[bool | None, typer.Option(f"--{name}/--no-{name}", help=about.help)]
     if about.form == "time":
@@ -134,8 +151,89 @@ def options_for(filters: Mapping[str, Any]) -> list[str]:
     return words
 
 
-OF_RUNS = {**{name: _filter_option(name, about) for name, about in RUN_FILTERS.items()}, **STORE}
-OF_LIVE_RUNS = {name: OF_RUNS[name] for name in (*LIVE_FILTERS, *STORE)}
-OF_JOBS = {name: OF_RUNS[name] for name in (*JOB_FILTERS, *STORE)}
+OF_RUNS = {name: _filter_option(name, about) for name, about in RUN_FILTERS.items()}
+OF_LIVE_RUNS = {name: OF_RUNS[name] for name in LIVE_FILTERS}
+OF_JOBS = {name: OF_RUNS[name] for name in JOB_FILTERS}
+JSON = {"json": flag("--json", "Print JSON for scripts: one object, or one object per line.")}
+RATE = {"rate": text("Rate at which the runs start, such as 10/s. Default: all at once.", "N/s", callback=_rate)}
+ENCODING = {"encoding": text("The file's encoding, such as cp1252. Rota recognises UTF-8, UTF-16 and UTF-32.", "NAME")}
 DRY_RUN = {"dry_run": flag("--dry-run", "Change nothing, and print what would be done.")}
 REASON = {"reason": Annotated[text("The reason, for the job's record.", "TEXT"), MAY_BE_EMPTY]}
+
+
+# The options that define a job. `submit`, `update` and files of jobs share them.
+
+WHOLE = ("max_runs", "catchup_limit", "attempts")
+"""The options that take a whole number or `none`."""
+KINDS = ("at", "after", "cron", "every")
+
+DEFINITION = {
+    "at": text("Run once, at this time: RFC 3339 with an offset, or without one and with --tz.", "T"),
+    "after": text("Run once, after this delay: 90s, 5m, 26h.", "D", "--in"),
+    "cron": text("Run on this cron expression.", "EXPR"),
+    "tz": text("IANA time zone of --cron (default: UTC) or of --at.", "ZONE"),
+    "every": text("Run at this interval: 30s, 5m, 26h.", "D"),
+    "misfire": text(f"Missed ticks that run after an outage: {misfires()}.", "POLICY"),
+    "overlap": text("Action if another run of the job is alive: allow, skip, wait or cancel_other.", "POLICY"),
+    "max_runs": text("End the schedule after N runs.", "N"),
+    "jitter": text("Delay each tick by up to this time, to spread the load.", "D"),
+    "catchup_window": text("Skip missed ticks that are older than this.", "D"),
+    "catchup_limit": text("The most missed ticks to run, up to 1000.", "N"),
+    "grace": text("Delay after which a tick counts as missed.", "D"),
+    "dst_gap": text("Action if a clock change skips the local time: run_after, shift or skip.", "POLICY"),
+    "dst_overlap": text("Action if the local time occurs twice: first, last, both or skip.", "POLICY"),
+    "start": text("Do not run before this time (RFC 3339).", "T"),
+    "end": text("Do not run after this time (RFC 3339).", "T"),
+    "exclude": repeated("Do not run on this date. Repeatable.", "DATE"),
+    "attempts": text("The most attempts. Default: the handler's.", "N"),
+    "retry_for": text("Time after the due time within which attempts may start.", "D"),
+    "timeout": text("Time limit of each attempt. Default: the handler's.", "D"),
+    "expires": text("Time after the due time within which each attempt has to start.", "D"),
+    "expect": text("Report the schedule as overdue after this time without a successful run.", "D"),
+}
+"""The options that define when a job runs and how its runs are handled, by parameter name."""
+
+
+def given(options: dict[str, Any]) -> dict[str, Any]:
+    """Returns the options that the user gave. `none` becomes None, which restores the default. `retry` combines its numbers."""
+    values = {name: _value(name, value) for name, value in options.items() if value}
+    retry = {name: values.pop(name) for name in ("attempts", "retry_for") if name in values}
+    if sum(name in values for name in KINDS) > 1:
+        raise UsageError("--at, --in, --cron and --every exclude each other: give one")
+    return {**values, **({"retry": retry} if retry else {})}
+
+
+def _value(name: str, value: Any) -> Any:
+    if value in ("none", ["none"]):
+        return None
+    try:
+        return int(value) if name in WHOLE else value
+    except ValueError:
+        option = f"--{name.replace('_', '-')}"
+        raise UsageError(f"{option} is {value!r}: give a whole number, or none") from None
+
+
+def defined(definition: dict[str, Any]) -> tuple[When, dict[str, Any]]:
+    """Returns the time or schedule of a new job, and the options of its policy."""
+    if kind := next((name for name in KINDS if definition.get(name) == "none"), None):
+        option = "--in" if kind == "after" else f"--{kind}"
+        raise UsageError(f"{option} is 'none': give a value, or leave it out to run the job now")
+    values = {name: value for name, value in given(definition).items() if value is not None}
+    policy = {name: values.pop(name) for name in OWN if name in values}
+    return when_of(values), policy
+
+
+def when_of(values: dict[str, Any]) -> When:
+
+    if values and not values.keys() & set(KINDS):
+        raise UsageError(f"--{next(iter(values)).replace('_', '-')} belongs to schedules: give --cron or --every")
+    return when_from_json(values)
+
+
+def advise_queue(queue: str | None, known: dict[str, HandlerRow]) -> None:
+    """Warns on stderr if no worker has ever served a queue. The name may be wrong, or the worker may start later."""
+    try:
+        if queue is not None:
+            check_queue(queue, known)
+    except NotFound as error:
+        output.complain(str(error))

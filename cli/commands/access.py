@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated
 
 import typer
-from rota.cli import common
 from rota.cli.common import add_group, command
-from rota.cli.options import MAY_BE_EMPTY, STORE, text
+from rota.cli.options import MAY_BE_EMPTY, text
 from rota.cli.render import output
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
+from rota.sched.model.access import Right
 
 if TYPE_CHECKING:
-    from rota.sched.model.access import Right
+    from rota.sched.client.client import Client
 
 ACTIONS = ("submit", "change", "redrive")
 group = add_group("access", "Manage the rights of AMQP users. Changes take effect at once.")
@@ -21,19 +21,17 @@ LIMITS = {
     "handler": text("Only jobs of this handler. rota_command always has to be named.", "HANDLER"),
     "queue": text("Only jobs of this queue.", "QUEUE"),
     "tenant": Annotated[text("Only jobs of this tenant. '' stands for jobs without a tenant.", "TENANT"), MAY_BE_EMPTY],
-    **STORE,
 }
 User = Annotated[str, typer.Argument(metavar="USER", help="The AMQP user. '*' stands for every sender.")]
 
 
-@command("rota access list --json", options=STORE, group=group)
-def list_(store: str | None) -> None:
+@command("rota access list --json", group=group)
+def list_(client: Client) -> None:
     """List the rights of AMQP users.
 
     In addition, all users may change and redrive the jobs that they submitted.
     """
-    with common.client(store) as client:
-        rights = client.run(client.store.access())
+    rights = client.run(client.store.access())
     for right in rights:
         output.report(right._asdict())
     columns = ["USER", "MAY", "HANDLER", "QUEUE", "TENANT"]
@@ -52,20 +50,19 @@ def allow(
     actions: Annotated[
         str, typer.Argument(metavar="ACTIONS", help="submit, change or redrive, or several separated by commas.")
     ],
-    store: str | None,
+    client: Client,
     **limits: str | None,
 ) -> None:
     """Allow an AMQP user to submit jobs, or to change or redrive jobs of others."""
     rights = _rights(user, actions, **limits)
-    with common.client(store) as client:
-        client.run(client.store.access(allow=rights))
+    client.run(client.store.access(allow=rights))
     _report(rights, "may")
 
 
 @command("rota access revoke ops", "rota access revoke '*' submit", options=LIMITS, group=group)
 def revoke(
     user: User,
-    store: str | None,
+    client: Client,
     actions: Annotated[
         str, typer.Argument(metavar="ACTIONS", help="The actions to revoke. Default: all.", show_default=False)
     ] = ",".join(ACTIONS),
@@ -76,8 +73,7 @@ def revoke(
     Without options, this removes all rights for the given actions. With options, it removes only rights that have these limits.
     """
     rights = _rights(user, actions, **limits)
-    with common.client(store) as client:
-        gone = client.run(client.store.access(revoke=rights))
+    gone = client.run(client.store.access(revoke=rights))
     if not gone:
         output.complain(f"{user} has no such right: see `rota access list`")
         raise typer.Exit(1)
@@ -86,8 +82,6 @@ def revoke(
 
 def _rights(user: str, actions: str, **limits: str | None) -> list[Right]:
     """Returns a right for each of the actions, which are separated by commas."""
-    from rota.sched.model.access import Right  # noqa: PLC0415 - keeps `rota --help` fast
-
     for what, name in limits.items():
         if name is not None and (what, name) != ("tenant", ""):
             check_name(name, what)

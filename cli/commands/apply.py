@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 from rota.cli import common
 from rota.cli.common import command
-from rota.cli.options import STORE, flag
+from rota.cli.options import DRY_RUN, STORE, flag
 from rota.cli.render import output
 
 if TYPE_CHECKING:
@@ -29,7 +28,7 @@ NOTES = {
     "rota apply billing:app --yes --prune",
     options={
         **STORE,
-        "dry_run": flag("--dry-run", "Change nothing, and print what would be done."),
+        **DRY_RUN,
         "prune": flag("--prune", "Also cancel schedules that are no longer in the code."),
         "yes": flag("--yes", "Do not ask."),
     },
@@ -72,5 +71,4 @@ def _lines(each: Applied) -> Iterator[str]:
 
 
 def _brief(value: object) -> str:
-    text = "default" if value is None else json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= 100 else f"{text[:99]}…"
+    return "default" if value is None else output.brief(value, 100)

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import sys
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import typer
-from rota.cli import common
-from rota.cli.commands.redrive import progress_bar, rate_of
 from rota.cli.common import command
-from rota.cli.options import DRY_RUN, STORE, flag, text
+from rota.cli.options import DRY_RUN, RATE, flag
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Unreachable
 from rota.sched.base.ids import short
 
 if TYPE_CHECKING:
-    from rich.progress import Progress
+    from rota.sched.client.client import Client
     from rota.sched.model.backfill import Backfilled
 
 
@@ -25,10 +21,9 @@ if TYPE_CHECKING:
     "rota backfill nightly --from 2026-11-01 --to 2026-11-30 --dry-run",
     "rota backfill nightly --from 2026-11-01 --to 2026-11-30 --rate 10/s",
     options={
-        "rate": text("Rate at which the runs start, such as 10/s. Default: all at once.", "N/s"),
+        **RATE,
         "unknown": flag("--unknown", "Also run ticks of which the store has no record. They may have run before."),
         **DRY_RUN,
-        **STORE,
     },
 )
 def backfill(
@@ -36,77 +31,55 @@ def backfill(
     start: Annotated[str, typer.Option("--from", metavar="TIME", help="The first day or time of the range.")],
     end: Annotated[str, typer.Option("--to", metavar="TIME", help="The last day or time of the range.")],
     *,
-    rate: str | None,
+    rate: float | None,
     unknown: bool,
     dry_run: bool,
-    store: str | None,
+    client: Client,
 ) -> None:
     """Run the ticks that a schedule has missed.
 
     Both ends of the range count, and a date is that whole day in the schedule's zone. Each run keeps the time of its tick. The
     same command continues after an interruption, and runs no tick twice.
     """
-    per_second, report = rate_of(rate), _Report(dry_run)
-    with common.client(store) as client:
-        try:
-            done = client.backfill(
-                job, start, end, per_second=per_second, unknown=unknown, dry_run=dry_run, progress=report.batch
-            )
-        except (KeyboardInterrupt, Unreachable):
-            if not dry_run:
-                output.complain(
-                    f"interrupted: at least {report.added} backfilled; the same command continues with the rest"
-                )
-            raise
-        finally:
-            if report.bar is not None:
-                report.bar.stop()
-    report.end(done, per_second)
+    verb, added, bar = "would be backfilled" if dry_run else "backfilled", 0, output.Progress("ticks")
 
-
-@dataclass
-class _Report:
-    """Prints a line for each gap in a dry run and for scripts. Otherwise it shows the progress, and prints only counts."""
-
-    dry_run: bool
-    added: int = 0
-    bar: Progress | None = None
-
-    @property
-    def done(self) -> str:
-        return "would be backfilled" if self.dry_run else "backfilled"
-
-    def batch(self, batch: Backfilled, total: int) -> None:
-        self.added += len(batch.runs)
-        if self.dry_run or output.scripted.get():
-            taken = {key.scheduled_for for key in batch.runs}
-            for gap in batch.gaps:
-                row = {
-                    "job_id": batch.job_id,
-                    **gap._asdict(),
-                    "done": self.done if gap.scheduled_for in taken else None,
-                }
-                output.report(row, f"{output.run_id(batch.job_id, gap.scheduled_for)} {gap.reason}: {gap.detail}")
-        elif sys.stderr.isatty():
-            self.bar = self.bar or progress_bar("ticks", total)
-            self.bar.advance(self.bar.task_ids[0], batch.ticks)
-
-    def end(self, result: Backfilled, rate: float | None) -> None:
-        runs, unknown, job = len(result.runs), len(result.gaps) - len(result.runs), short(result.job_id)
-        left = {name: result.left[name] for name in ("succeeded", "alive", "dead")} | {"unknown": unknown}
-        if output.scripted.get():
-            more = {"unfired": result.unfired, "paused": result.paused, "dry_run": self.dry_run}
-            output.emit({"backfilled": runs, "ticks": result.ticks, **left, **more})
+    def show(batch: Backfilled, total: int) -> None:
+        """Prints a line for each gap in a dry run and for scripts. Otherwise it shows the progress."""
+        nonlocal added
+        added += len(batch.runs)
+        if not (dry_run or output.scripted.get()):
+            bar.advance(batch.ticks, total)
             return
-        last = f", the last one in {output.duration(runs / rate)}" if rate and runs else ""
-        output.say(f"{runs} of {count_text(result.ticks, 'tick')} {self.done}{last}")
-        remedies = {"dead": f": `rota redrive {job}` runs them again", "unknown": ": --unknown runs them, too"}
-        for name, n in left.items():
-            if n:
-                output.say(f"{n} {name}{remedies.get(name, '')}")
-        if result.unfired:
-            output.say(
-                f"no scheduler has claimed the ticks from {result.unfired} on yet: `rota explain {job}` says why"
-            )
-        if result.paused and runs:
-            output.say(f"the schedule is paused: runs with a limit or an overlap policy wait for `rota resume {job}`")
+        taken = {key.scheduled_for for key in batch.runs}
+        for gap in batch.gaps:
+            row = {"job_id": batch.job_id, **gap._asdict(), "done": verb if gap.scheduled_for in taken else None}
+            output.report(row, f"{output.run_id(batch.job_id, gap.scheduled_for)} {gap.reason}: {gap.detail}")
+
+    try:
+        done = client.backfill(job, start, end, per_second=rate, unknown=unknown, dry_run=dry_run, progress=show)
+    except (KeyboardInterrupt, Unreachable):
+        if not dry_run:
+            output.complain(f"interrupted: at least {added} backfilled; the same command continues with the rest")
+        raise
+    finally:
+        bar.close()
+    _print_counts(done, verb, rate, dry_run=dry_run)
+
+
+def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run: bool) -> None:
+    runs, unknown, job = len(result.runs), len(result.gaps) - len(result.runs), short(result.job_id)
+    left = {name: result.left[name] for name in ("succeeded", "alive", "dead")} | {"unknown": unknown}
+    if output.scripted.get():
+        more = {"unfired": result.unfired, "paused": result.paused, "dry_run": dry_run}
+        output.emit({"backfilled": runs, "ticks": result.ticks, **left, **more})
+        return
+    last = f", the last one in {output.duration(runs / rate)}" if rate and runs else ""
+    output.say(f"{runs} of {count_text(result.ticks, 'tick')} {verb}{last}")
+    remedies = {"dead": f": `rota redrive {job}` runs them again", "unknown": ": --unknown runs them, too"}
+    for name, n in left.items():
+        if n:
+            output.say(f"{n} {name}{remedies.get(name, '')}")
+    if result.unfired:
+        output.say(f"no scheduler has claimed the ticks from {result.unfired} on yet: `rota explain {job}` says why")
+    if result.paused and runs:
+        output.say(f"the schedule is paused: runs with a limit or an overlap policy wait for `rota resume {job}`")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from json import dumps
 from typing import Annotated, Any
 
 import typer
@@ -23,8 +24,6 @@ def config(**links: Any) -> None:
 @command("rota schema", "rota schema job.submit")
 def schema(name: Annotated[str | None, typer.Argument(metavar="NAME", help="Print only this schema.")] = None) -> None:
     """Print the JSON Schemas of AMQP messages."""
-    from json import dumps  # noqa: PLC0415
-
     from rota.sched.gateway import schemas  # noqa: PLC0415
 
     for each in schemas.NAMES if name is None else [name]:

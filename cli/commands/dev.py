@@ -12,9 +12,12 @@ import asyncio
 import json
 import os
 import socket
+import sqlite3
 import sys
+import time
 import traceback
-from contextlib import closing, suppress
+from collections.abc import Callable
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -29,15 +32,18 @@ from rota.cli.options import BROKER, moment, text
 from rota.cli.render import output
 from rota.sched.base import extras
 from rota.sched.base.durations import count_text
-from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.base.masks import mask
 from rota.sched.client.client import AsyncClient
-from rota.sched.member.lifecycle import end_at_once
+from rota.sched.member.lifecycle import end_at_once, stop_on_signals
 from rota.sched.member.settings import Settings
+from rota.sched.store import open_store
+from rota.sched.store.protocol import Store
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from rota.sched.apps.app import App
     from rota.sched.store.protocol import AsyncLink, Store
@@ -157,10 +163,7 @@ def _own_store() -> str:
 
 async def _run(settings: Settings, app: App, before: Mapping[str, float], prepare: Callable[[], None]) -> str | None:
     """Runs the members until a signal, or until the code changes. Returns the changed file."""
-    from rota.cli.commands.dev_lock import alone  # noqa: PLC0415 - as above
-    from rota.sched.member.lifecycle import stop_on_signals  # noqa: PLC0415
     from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
-    from rota.sched.store import open_store  # noqa: PLC0415
     from rota.workers.service import Worker  # noqa: PLC0415
 
     store = open_store(settings.store)
@@ -173,16 +176,10 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
         await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
         await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store)
         place = _open_console(settings)
-        console = (
-            str(extras.missing("the console in the browser", "web"))
-            if place is None
-            else f"the console is at {address_of(place)}"
-        )
-        text_ = f"{_introduction(settings, app, store)}\n{console[0].upper()}{console[1:]}\n"
-        output.say(*(f"{settings.app} runs again" if os.environ.get(AGAIN) else text_).split("\n"))
+        output.say(*_introduction(settings, app, store, place).split("\n"))
         members = [asyncio.create_task(each.run(stop)) for each in (Scheduler(settings), worker)]
         if place is not None:
-            members.append(asyncio.create_task(_serve_console(settings, place, stop)))
+            members.append(asyncio.create_task(load_server().serve(settings, place, stop)))
         client = AsyncClient(store, "rota dev")
         view, changes = asyncio.create_task(_show(client)), asyncio.create_task(_changed(before))
         ending = asyncio.create_task(stop.wait())
@@ -223,14 +220,8 @@ def _open_console(settings: Settings) -> socket.socket | None:
         return open_socket("127.0.0.1:0")
 
 
-async def _serve_console(settings: Settings, place: socket.socket, stop: asyncio.Event) -> None:
-    await load_server().serve(settings, place, stop)
-
-
 async def recover(store: Store, link: AsyncLink, lease: float) -> None:
     """Recovers the runs of an earlier process on this host that was killed, and whose messages are gone."""
-    from rota.sched.store.views import Filter  # noqa: PLC0415 - as above
-
     status = await link.run(store.status())
     for member in status.members:
         if member["host"] == socket.gethostname() and (member["pid"] == os.getpid() or not _exists(member["pid"])):
@@ -254,17 +245,20 @@ def _exists(pid: int) -> bool:
     return True
 
 
-def _introduction(settings: Settings, app: App, store: Store) -> str:
-    """Where the data is, and the lines that connect other programs to it."""
+def _introduction(settings: Settings, app: App, store: Store, place: socket.socket | None) -> str:
+    """Where the data and the console are, and the lines that connect other programs to them."""
+    if os.environ.get(AGAIN):
+        return f"{settings.app} runs again"
+    console = (
+        f"the console is at {address_of(place)}" if place else str(extras.missing("the console in the browser", "web"))
+    )
     handler = next(iter(app.handlers.values()), None)
     example = "HANDLER" if handler is None else handler.name
     if handler is not None and (names := handler.schema.get("required")):
         example += f" --args '{{{', '.join(f'{json.dumps(name)}: ...' for name in names)}}}'"
-    broker = (
-        "messages stay in this process" if settings.broker.startswith("local:") else "messages go through ROTA_BROKER"
-    )
+    messages = "stay in this process" if settings.broker.startswith("local:") else "go through ROTA_BROKER"
     return f"""{settings.app} runs with {count_text(len(app.handlers), "handler")}. Ctrl+C stops it.
-Jobs are in {store.masked_url}, and {broker}.
+Jobs are in {store.masked_url}, and messages {messages}.
 
 Submit a job from another terminal in this folder:
 
@@ -272,6 +266,8 @@ Submit a job from another terminal in this folder:
 
 From other places, set ROTA_STORE={store.masked_url}
 In Python, use Client.open("{store.masked_url}")
+
+{console[0].upper()}{console[1:]}
 """
 
 
@@ -305,13 +301,8 @@ async def _show(client: AsyncClient) -> None:
 
 
 def _time(row: Row) -> str:
-    times = [
-        row.get("ended_at"),
-        row.get("died_at"),
-        row.get("begun_at"),
-        *(error["at"] for error in row["errors"] or []),
-    ]
-    return str(max(filter(None, times)))
+    times = [row.get(name) for name in ("ended_at", "died_at", "begun_at")]
+    return str(max(filter(None, [*times, *(error["at"] for error in row["errors"] or [])])))
 
 
 def _line(row: Row) -> str:
@@ -360,3 +351,68 @@ def _sources(also: Sequence[str] = ()) -> Mapping[str, float]:
                 with suppress(OSError):
                     times[str(path)] = path.stat().st_mtime
     return times
+
+
+# Only one `rota dev` may use a store. Each has its messages to itself, so two would take each other's jobs and never run them.
+# The lock belongs to a connection, so it ends with the process, even if that is killed.
+
+TRIES, PAUSE = 20, 0.1
+"""A server needs a moment to notice that the previous process has ended."""
+
+_MYSQL = ("set session wait_timeout = 2147483", "select get_lock(concat('rota dev', sha2(database(), 224)), 0)")
+_LOCKS = {
+    # A pooler would keep the lock of a session. The open transaction has no snapshot, so it does not hold up vacuum.
+    "postgresql": (
+        "set transaction isolation level read committed; set local idle_in_transaction_session_timeout = 0",
+        "select pg_try_advisory_xact_lock(hashtextextended('rota dev', 0))",
+    ),
+    "mysql": _MYSQL,
+    "mariadb": _MYSQL,
+}
+"""For each server, the statement that keeps an idle connection open, and the one that tries to take the lock."""
+
+
+@contextmanager
+def alone(store: Store) -> Iterator[None]:
+    """Holds the lock of a store. Raises Refused if another process has it."""
+    with ExitStack() as stack:
+        take = _lock(store, stack)
+        for _ in range(TRIES):
+            if take():
+                yield
+                return
+            time.sleep(PAUSE)
+    raise Refused(
+        f"another `rota dev` already uses the store {store.masked_url}: stop it, or give this one another store with --store"
+    )
+
+
+def _lock(store: Store, stack: ExitStack) -> Callable[[], object]:
+    """Returns a function that tries to take the lock. A store without SQL connections has none."""
+    try:
+        engine = store.engine("dev", 1)
+    except UsageError:
+        return lambda: True
+    stack.callback(engine.dispose)
+    if engine.name == "sqlite":
+        # An empty database next to the real file, because SQLite can lock files on every system.
+        path = f"{Path(engine.url.database or '').resolve()}-dev"
+        return partial(_lock_file, stack.enter_context(closing(sqlite3.connect(path, timeout=0))))
+    if engine.name not in _LOCKS:
+        return lambda: True
+    prepare, take = _LOCKS[engine.name]
+    connection = engine.connect()
+    connection.detach()  # otherwise a forked child would release the lock when it exits
+    stack.callback(connection.invalidate)
+    connection.exec_driver_sql(prepare)
+    return lambda: connection.exec_driver_sql(take).scalar()
+
+
+def _lock_file(file: sqlite3.Connection) -> bool:
+    try:
+        file.executescript("pragma journal_mode = off; begin exclusive")
+    except sqlite3.OperationalError as error:
+        if error.sqlite_errorcode != sqlite3.SQLITE_BUSY:
+            raise
+        return False
+    return True

@@ -12,7 +12,7 @@ from rota.cli.common import command
 from rota.cli.options import BROKER, STORE, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
-from rota.sched.base.ids import check_name
+from rota.sched.broker.topology import EVENTS, event_keys
 from rota.sched.store.common.doctor import waiting_text
 
 if TYPE_CHECKING:
@@ -68,28 +68,19 @@ def events(
                 raise Refused(f"{names} always on. `rota events` shows which events this store can switch")
             view = client.run(client.store.events(switch))
     if follow:
-        keys = [f"{name}.{_word(queue, 'queue')}.{_word(handler, 'handler', '#')}" for name in types or ["*.*"]]
         missing = ", ".join(name for name, state in states.items() if state == "off")
         remedy = " ".join(["rota events --on", *(types or [])])
-        asyncio.run(
-            _follow(
-                keys, f"switched off: {missing}; `{remedy}` switches them on" if missing else "", store=store, **links
-            )
-        )
+        warning = f"switched off: {missing}; `{remedy}` switches them on" if missing else ""
+        asyncio.run(_follow(event_keys(types or [], queue, handler), warning, store=store, **links))
         return
     output.report(view._asdict())
     output.table(["EVENT", "STATE"], view.types.items(), "no events")
     output.say(waiting_text(view))
 
 
-def _word(name: str | None, what: str, every: str = "*") -> str:
-    return every if name is None else check_name(name, what)
-
-
 async def _follow(keys: Sequence[str], warning: str, **links: Any) -> None:
     """Prints events until the process is interrupted. First prints the warning, if there is one."""
     from rota.sched.broker.rabbitmq import Consumer  # noqa: PLC0415 - loads the driver
-    from rota.sched.broker.topology import EVENTS  # noqa: PLC0415
 
     settings = common.settings("broker", **links)
     consumer = Consumer(settings.broker, "rota events", namespace=settings.namespace)

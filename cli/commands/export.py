@@ -17,7 +17,6 @@ from datetime import date, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
-from rota.cli import common
 from rota.cli.common import command
 from rota.cli.options import OF_LIVE_RUNS, flag, given_keywords, text
 from rota.cli.render import output
@@ -46,7 +45,7 @@ if TYPE_CHECKING:
         "force": flag("--force", "Replace an existing file."),
     },
 )
-def export(store: str | None, day: str | None, out: str | None, *, days: bool, force: bool, **which: Any) -> None:
+def export(client: Client, day: str | None, out: str | None, *, days: bool, force: bool, **which: Any) -> None:
     """Export a day of history to a file.
 
     The file has gzipped JSON lines, one for each run that ended on that day and matches the filters.
@@ -60,11 +59,10 @@ def export(store: str | None, day: str | None, out: str | None, *, days: bool, f
         raise UsageError(
             f"--{min(which)} exports a part of the day, and the default file stands for all of it: give --out"
         )
-    with common.client(store) as client:
-        if day is None:
-            output.listing([dict(row) for row in client.history_days()], COLUMNS["day"], "no runs")
-        else:
-            _export_day(client, day, out, which, force=force)
+    if day is None:
+        output.listing([dict(row) for row in client.history_days()], COLUMNS["day"], "no runs")
+    else:
+        _export_day(client, day, out, which, force=force)
 
 
 def _export_day(client: Client, text: str, out: str | None, which: Mapping[str, Any], *, force: bool) -> None:

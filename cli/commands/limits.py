@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
-from rota.cli import common
 from rota.cli.common import add_group, command
-from rota.cli.options import MAY_BE_EMPTY, REASON, STORE, count, text
+from rota.cli.options import MAY_BE_EMPTY, REASON, count, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text, seconds
+from rota.sched.model.limits import EnforceLimits, PauseLimit, SetLimit, UnsetLimit
 
 if TYPE_CHECKING:
+    from rota.sched.client.client import Client
     from rota.sched.model.limits import LimitChange
     from rota.sched.store.views import Row
 
@@ -26,11 +27,10 @@ Name = Annotated[
 ]
 
 
-@command("rota limits list", "rota limits list --json", options=STORE, group=group)
-def list_(store: str | None) -> None:
+@command("rota limits list", "rota limits list --json", group=group)
+def list_(client: Client) -> None:
     """List all limits, with the runs that they hold."""
-    with common.client(store) as client:
-        limits = client.run(client.store.limits())
+    limits = client.run(client.store.limits())
     columns: output.Columns = {
         "LIMIT": "name",
         "RULES": "rules",
@@ -55,26 +55,21 @@ def list_(store: str | None) -> None:
         "rate": text("The most starts, such as 10/s, 100/m or 5/h.", "RATE"),
         **KEY,
         "weight": count("The number of runs that the key starts in each of its turns. Default: 1."),
-        **STORE,
     },
     group=group,
 )
-def set_(name: Name, store: str | None, **rules: Any) -> None:
+def set_(name: Name, client: Client, **rules: Any) -> None:
     """Set a limit, also for runs that are waiting already.
 
     This overrides the numbers in the code. Runs that have started continue.
     """
-    from rota.sched.model.limits import EnforceLimits, SetLimit  # noqa: PLC0415 - keeps `rota --help` fast
-
-    _change(store, SetLimit(name, **rules), EnforceLimits())
+    _change(client, SetLimit(name, **rules), EnforceLimits())
 
 
-@command("rota limits unset stripe", "rota limits unset stripe --key acme", options={**KEY, **STORE}, group=group)
-def unset(name: Name, store: str | None, key: str | None) -> None:
+@command("rota limits unset stripe", "rota limits unset stripe --key acme", options=KEY, group=group)
+def unset(name: Name, client: Client, key: str | None) -> None:
     """Remove what `rota limits set` has set. The numbers in the code apply again."""
-    from rota.sched.model.limits import UnsetLimit  # noqa: PLC0415 - as above
-
-    _change(store, UnsetLimit(name, key))
+    _change(client, UnsetLimit(name, key))
 
 
 @command(
@@ -84,39 +79,32 @@ def unset(name: Name, store: str | None, key: str | None) -> None:
         "span": text("The length of the pause. Default: until you resume it.", "D", "--for"),
         **KEY,
         **REASON,
-        **STORE,
     },
     group=group,
 )
-def pause(name: Name, store: str | None, span: str | None, key: str | None, reason: str | None) -> None:
+def pause(name: Name, client: Client, span: str | None, key: str | None, reason: str | None) -> None:
     """Pause a limit, or one of its keys.
 
     No run with this limit or key starts. Those that have started continue.
     """
-    from rota.sched.model.limits import EnforceLimits, PauseLimit  # noqa: PLC0415 - as above
-
-    with common.client(store) as client:
-        by = client.name
-    _change(store, PauseLimit(name, seconds(span, "--for") if span else None, by, reason, key=key), EnforceLimits())
+    length = seconds(span, "--for") if span else None
+    _change(client, PauseLimit(name, length, client.name, reason, key=key), EnforceLimits())
 
 
-@command("rota limits resume stripe", "rota limits resume stripe --key acme", options={**KEY, **STORE}, group=group)
-def resume(name: Name, store: str | None, key: str | None) -> None:
+@command("rota limits resume stripe", "rota limits resume stripe --key acme", options=KEY, group=group)
+def resume(name: Name, client: Client, key: str | None) -> None:
     """End the pause of a limit, and close its breaker.
 
     Without --key, this also resumes all keys of the limit.
     """
-    from rota.sched.model.limits import PauseLimit  # noqa: PLC0415 - as above
-
-    _change(store, PauseLimit(name, 0, "", key=key))
+    _change(client, PauseLimit(name, 0, "", key=key))
 
 
-def _change(store: str | None, change: LimitChange, *more: LimitChange) -> None:
+def _change(client: Client, change: LimitChange, *more: LimitChange) -> None:
     """Carries out a change of a limit, and prints the limit."""
-    with common.client(store) as client:
-        for each in (change, *more):
-            client.run(client.store.limits(each))
-        limits = {row["name"]: row for row in client.run(client.store.limits())}
+    for each in (change, *more):
+        client.run(client.store.limits(each))
+    limits = {row["name"]: row for row in client.run(client.store.limits())}
     name = getattr(change, "name", "")
     row = limits.get(name)
     text_ = f"{name}: {row['rules'] or 'no rules'}, {_state(row)}" if row else f"{name}: no limit"

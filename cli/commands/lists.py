@@ -4,18 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.cli import common
 from rota.cli.common import command
 from rota.cli.options import OF_JOBS, OF_RUNS, count, flag, keywords, text
 from rota.cli.render import output, rows
 from rota.sched.base import deprecation
-from rota.sched.base.errors import UsageError
-from rota.sched.model.states import OUTCOMES, STATES
-from rota.sched.store.views import JOB_STATES
+from rota.sched.model.states import OUTCOMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from rota.sched.client.client import Client
     from rota.sched.store.views import RowKind
 
 SHOWN = 50
@@ -33,14 +31,12 @@ LIMIT = {"limit": count(f"The most entries to list. Default: {SHOWN}.")}
         "schedules": flag("--schedules", "Only schedules, without the jobs that run once."),
     },
 )
-def jobs(store: str | None, limit: int | None, *, schedules: bool, **which: Any) -> None:
+def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) -> None:
     """List scheduled jobs.
 
     The next job to run comes first. Jobs that have started or ended are not listed: see `rota runs`.
     """
-    _check_state(which["state"], JOB_STATES)
-    with common.client(store) as client:
-        _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN, **keywords(which)))
+    _print("job", (client.schedules if schedules else client.jobs)(limit=limit or SHOWN, **keywords(which)))
 
 
 @command(
@@ -54,7 +50,7 @@ def jobs(store: str | None, limit: int | None, *, schedules: bool, **which: Any)
         "history": flag("--history", "List ended runs instead of live ones."),
     },
 )
-def runs(store: str | None, limit: int | None, *, history: bool, **which: Any) -> None:
+def runs(client: Client, limit: int | None, *, history: bool, **which: Any) -> None:
     """List live runs, or ended ones with --history.
 
     An outcome as --state, such as `succeeded` or `dead`, also lists ended runs.
@@ -62,9 +58,7 @@ def runs(store: str | None, limit: int | None, *, history: bool, **which: Any) -
     if which["state"] == "buffered":
         deprecation.warn("--state buffered", "use --state held")
         which["state"] = "held"
-    _check_state(which["state"], STATES + OUTCOMES)
-    with common.client(store) as client:
-        found = list(client.runs(history=history, limit=limit or SHOWN, **keywords(which)))
+    found = list(client.runs(history=history, limit=limit or SHOWN, **keywords(which)))
     state = found[0]["state"] if found else None
     _print("dead" if state == "dead" else "history" if state in OUTCOMES else "run", found)
 
@@ -75,24 +69,18 @@ def runs(store: str | None, limit: int | None, *, history: bool, **which: Any) -
     "rota dead --causes",
     options={**OF_RUNS, **LIMIT, "causes": flag("--causes", "Group the latest deaths by their cause.")},
 )
-def dead(store: str | None, limit: int | None, *, causes: bool, **which: Any) -> None:
+def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> None:
     """List dead runs, which have failed for good.
 
     They stay in this list until you redrive or discard them.
     """
     which = keywords(which)
-    with common.client(store) as client:
-        if causes:
-            _print("cause", client.causes(limit=limit or SHOWN, **which))
-        else:
-            _print("dead", client.dead(limit=limit or SHOWN, **which))
+    if causes:
+        _print("cause", client.causes(limit=limit or SHOWN, **which))
+    else:
+        _print("dead", client.dead(limit=limit or SHOWN, **which))
 
 
 def _print(kind: RowKind, found: Iterable[Mapping[str, Any]]) -> None:
     listed = [{name: value for name, value in row.items() if name != "state" or kind == "run"} for row in found]
     output.listing(listed, rows.COLUMNS[kind], "no jobs" if kind == "job" else "no runs")
-
-
-def _check_state(state: str | None, allowed: tuple[str, ...]) -> None:
-    if state is not None and state not in allowed:
-        raise UsageError(f"--state is {state!r}: use one of {', '.join(allowed)}")

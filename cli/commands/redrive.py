@@ -7,26 +7,22 @@ stops at once.
 from __future__ import annotations
 
 import signal
-import sys
 from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
-from rota.cli import common
-from rota.cli.commands.members import dead_members
 from rota.cli.common import command
-from rota.cli.options import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, count, flag, json_object, keywords, several, text
+from rota.cli.options import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, RATE, count, flag, json_object, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Unreachable, UsageError
+from rota.sched.base.ids import RunKey
 from rota.sched.model.dead import ELSEWHERE, SPARED, DeadResult
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Self
 
-    from rich.progress import Progress
-    from rota.sched.base.ids import RunKey
     from rota.sched.client.client import Client
 
 WHICH = {
@@ -48,33 +44,31 @@ WHICH = {
     "rota redrive --all --max-redrives 3 --dry-run",
     options={
         **WHICH,
-        "rate": text("Rate at which the runs start, such as 10/s. Default: all at once.", "N/s"),
+        **RATE,
         "args": text("New arguments for the runs.", "JSON", callback=json_object),
     },
 )
 def redrive(
-    runs: list[str] | None, store: str | None, rate: str | None, args: dict[str, Any] | None, **which: Any
+    runs: list[str] | None, client: Client, rate: float | None, args: dict[str, Any] | None, **which: Any
 ) -> None:
     """Run dead runs again.
 
     Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
     """
-    which = {**keywords(which), "args": args, "per_second": rate_of(rate)}
-    with common.client(store) as client:
-        _carry_out(client, client.redrive, "redriven", runs or [], **which)
+    which = {**keywords(which), "args": args, "per_second": rate}
+    _carry_out(client, client.redrive, "redriven", runs or [], **which)
 
 
 @command(
     "rota discard --queue mail --until 7d --reason 'too late' --dry-run",
     options={**WHICH, "reason": Annotated[text("The reason, for the runs' history.", "TEXT"), MAY_BE_EMPTY]},
 )
-def discard(runs: list[str] | None, store: str | None, **which: Any) -> None:
+def discard(runs: list[str] | None, client: Client, **which: Any) -> None:
     """Discard dead runs.
 
     Name the runs, or select them with filters. They move to history, with your name and the reason.
     """
-    with common.client(store) as client:
-        _carry_out(client, client.discard, "discarded", runs or [], **keywords(which))
+    _carry_out(client, client.discard, "discarded", runs or [], **keywords(which))
 
 
 def _carry_out(
@@ -89,18 +83,11 @@ def _carry_out(
         filters = WHICH.keys() - DRY_RUN.keys()
         if runs or which["everything"] or any(which.get(name) is not None for name in filters - {"everything"}):
             raise UsageError("--members-of selects all dead members of a job: leave out runs, filters and limits")
-        runs = dead_members(client, members_of)
+        dead = (run for member in client.members(members_of, state="dead") for run in client.dead(job=member.job_id))
+        runs = [RunKey(run["job_id"], run["scheduled_for"]) for run in dead]
     with _Report(verb, bool(runs), which["dry_run"]) as report:
         done = request(*runs, progress=report.portion, **which) if runs or members_of is None else DeadResult()
         report.end(done, which.get("per_second"))
-
-
-def rate_of(text: str | None) -> float | None:
-    """Parses the value of --rate."""
-    try:
-        return None if text is None else float(text.removesuffix("/s"))
-    except ValueError:
-        raise UsageError(f"--rate is {text!r}: give a number, for example 10/s") from None
 
 
 @dataclass
@@ -115,9 +102,9 @@ class _Report:
     dry_run: bool
     taken: int = 0
     interrupted: bool = False
-    bar: Progress | None = None
 
     def __post_init__(self) -> None:
+        self.bar = output.Progress("dead runs")
         self.each = self.named or output.scripted.get()
         self.done = f"would be {self.verb}" if self.dry_run else self.verb
 
@@ -127,8 +114,7 @@ class _Report:
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         signal.signal(signal.SIGINT, self.before)
-        if self.bar is not None:
-            self.bar.stop()
+        self.bar.close()
         if isinstance(error, KeyboardInterrupt) or (isinstance(error, Unreachable) and self.taken):
             if output.scripted.get():
                 output.emit({self.verb: self.taken, "interrupted": True})
@@ -146,10 +132,8 @@ class _Report:
         if self.each:
             for key in batch.runs:
                 output.report({**key._asdict(), "done": self.done}, f"{output.run_id(*key)} {self.done}")
-        elif sys.stderr.isatty():
-            if self.bar is None:
-                self.bar = progress_bar("dead runs", total)
-            self.bar.advance(self.bar.task_ids[0], batch.read)
+        else:
+            self.bar.advance(batch.read, total)
         if self.interrupted:
             raise KeyboardInterrupt
 
@@ -171,15 +155,3 @@ class _Report:
                 output.say("more dead runs match: repeat the command, or give a higher --limit")
         if self.named and result.left:
             raise typer.Exit(1)
-
-
-def progress_bar(what: str, total: int) -> Progress:
-    """A progress bar on stderr, which disappears at the end."""
-    from rich.console import Console  # noqa: PLC0415 - only for people
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn  # noqa: PLC0415
-
-    columns = (TextColumn(what), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
-    bar = Progress(*columns, console=Console(stderr=True), transient=True)
-    bar.add_task("", total=total)
-    bar.start()
-    return bar

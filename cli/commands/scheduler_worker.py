@@ -11,6 +11,8 @@ from rota.cli.common import command, need_unix
 from rota.cli.options import BROKER, STORE, flag, text
 from rota.cli.render import output
 from rota.sched.base import deprecation
+from rota.sched.member.lifecycle import enable_own_loggers, hide_environment
+from rota.sched.store import open_store
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,8 +48,6 @@ def migrate(store: str | None, *, sql: bool) -> None:
 
     You can safely run this command again, and on several hosts at once.
     """
-    from rota.sched.store import open_store  # noqa: PLC0415
-
     opened = open_store(common.settings("store", store=store).store)
     if sql:
         statements = opened.migration_sql()
@@ -149,8 +149,6 @@ def _start(*needed: str, **options: Any) -> Settings:
 
 def _prepare(log_level: str, *, as_json: bool) -> None:
     """Prepares a process of a member: hides its environment and sets up logging."""
-    from rota.sched.member.lifecycle import hide_environment  # noqa: PLC0415
-
     hide_environment()
     logs.configure_member(log_level, as_json=as_json)
     deprecation.outlet.set(deprecation.log_once)
@@ -158,7 +156,6 @@ def _prepare(log_level: str, *, as_json: bool) -> None:
 
 def _load(settings: Settings) -> Any:
     from rota.sched.apps.load_app import load_app  # noqa: PLC0415
-    from rota.sched.member.lifecycle import enable_own_loggers  # noqa: PLC0415
 
     app = load_app(settings.app)
     enable_own_loggers()

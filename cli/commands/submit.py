@@ -1,21 +1,37 @@
-"""The commands that define jobs: submit, update, import crontab."""
+"""The commands that define jobs: submit and update."""
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
-from rota.cli.common import add_group, command
-from rota.cli.definition import DEFINITION, advise_queue, defined, given, when_of
-from rota.cli.files import text_files
-from rota.cli.options import REASON, STORE, count, flag, json_object, text
+from rota.cli.common import command
+from rota.cli.options import (
+    DEFINITION,
+    ENCODING,
+    REASON,
+    STORE,
+    advise_queue,
+    count,
+    defined,
+    flag,
+    given,
+    json_object,
+    repeated,
+    text,
+    when_of,
+)
 from rota.cli.render import output
 from rota.sched.base.durations import rfc3339, seconds
 from rota.sched.base.errors import ResultLost, RunFailed, TimedOut, UsageError
+from rota.sched.handlers.signature import check_args
+from rota.sched.model.job import Call
+from rota.sched.model.names import find_handler
 from rota.sched.model.needs import NEVER
+from rota.sched.timing.advice import advice
+from rota.sched.timing.schedule import Schedule
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -27,34 +43,21 @@ if TYPE_CHECKING:
 
 FILE = {
     "file": text("Submit a job for each row of this CSV or JSON Lines file. - is stdin.", "FILE"),
-    **text_files.ENCODING,
+    **ENCODING,
     "separator": text("The character between the cells of --file. Default: the header's.", "CHAR"),
     "decimal": text("The decimal mark in --file, for numbers such as 1,234: point or comma.", "MARK"),
     "dates": text("The order of dates such as 01/02/2026 in --file: dmy or mdy.", "ORDER"),
-    "ignore": Annotated[
-        list[str] | None,
-        typer.Option(metavar="COLUMN", help="Skip this column of --file: a name or number. Repeatable."),
-    ],
+    "ignore": repeated("Skip this column of --file: a name or number. Repeatable.", "COLUMN"),
     "dry_run": flag("--dry-run", "Check all rows of --file, and store nothing."),
 }
 """The options for a file of jobs."""
 NEEDS = {
-    "needs": Annotated[
-        list[str] | None,
-        typer.Option(metavar="ID", help="Run after this stored job has succeeded: an id or key. Repeatable."),
-    ],
+    "needs": repeated("Run after this stored job has succeeded: an id or key. Repeatable.", "ID"),
     "needs_file": text("Also submit a job for each row of this file, as --file does, and run after them.", "FILE"),
     "needs_handler": text("The handler of the rows of --needs-file. Default: their column handler.", "HANDLER"),
     "regardless": flag("--regardless", "Run once the needed jobs have ended or died, whatever the outcomes were."),
 }
 """The options for a job that waits for other jobs."""
-
-
-def _meta(value: str | None) -> dict[str, Any] | None:
-    try:
-        return json_object(value)
-    except UsageError as error:
-        raise UsageError(str(error).replace("--args", "--meta", 1).replace("the arguments", "the values")) from None
 
 
 @command(
@@ -70,7 +73,7 @@ def _meta(value: str | None) -> dict[str, Any] | None:
     options={
         **DEFINITION,
         "args": text("The arguments, as a JSON object.", "JSON", callback=json_object),
-        "meta": text("Context for `ctx.meta`, as a JSON object.", "JSON", callback=_meta),
+        "meta": text("Context for `ctx.meta`, as a JSON object.", "JSON", callback=json_object),
         "name": text("A unique name for a schedule.", "NAME"),
         "key": text(
             "An idempotency key, which prevents duplicates for 7 days. With --file, a name for the batch.", "KEY"
@@ -91,14 +94,7 @@ def submit(
         str | None, typer.Argument(metavar="[HANDLER]", help="The handler. Write APP.HANDLER if several apps have it.")
     ] = None,
     *,
-    args: dict[str, Any] | None,
-    meta: dict[str, Any] | None,
-    queue: str | None,
     store: str | None,
-    name: str | None,
-    key: str | None,
-    on_conflict: Any,
-    tenant: str | None,
     wait: str | None,
     **definition: Any,
 ) -> None:
@@ -114,24 +110,21 @@ def submit(
     With --needs-file, one transaction stores the job and its members, or nothing. The options for reading --file apply to this file,
     too. The job's other options do not apply to its members.
     """
-    from rota.sched.handlers.signature import check_args  # noqa: PLC0415
-    from rota.sched.model.job import Call  # noqa: PLC0415
-    from rota.sched.model.names import find_handler  # noqa: PLC0415
-    from rota.sched.timing.advice import advice  # noqa: PLC0415
-    from rota.sched.timing.schedule import Schedule  # noqa: PLC0415
-
     reading = {option: definition.pop(option) for option in FILE}
     needs = {option: definition.pop(option) for option in NEEDS}
-    _check_options(reading, needs, {"wait": wait, "name": name, "on_conflict": on_conflict})
+    single = {option: definition.pop(option) for option in ("name", "on_conflict")}
+    key = definition.pop("key")
+    _check_options(reading, needs, {"wait": wait, **single})
     if reading["file"] is not None:
-        from rota.cli.commands.submit_file import submit_file  # noqa: PLC0415
+        from rota.cli.files.submit_file import submit_file  # noqa: PLC0415
 
-        shared = {"handler": handler, "args": args, "meta": meta, "queue": queue, "tenant": tenant, **definition}
         with common.client(store) as client:
-            submit_file(client, shared, key, **reading)
+            submit_file(client, {"handler": handler, **definition}, key, **reading)
         return
     if handler is None:
         raise UsageError("give the HANDLER of the job, or a file of jobs with --file")
+    args = definition.pop("args") or {}
+    options = {option: definition.pop(option) for option in ("meta", "queue", "tenant")}
     when, policy = defined(definition)
     for sentence in advice(when) if isinstance(when, Schedule) else ():
         output.complain(sentence)
@@ -142,13 +135,10 @@ def submit(
     with common.client(store) as client:
         known = client.run(client.store.handlers())
         row = find_handler(handler, known)
-        check_args(row.schema, args or {}, handler)
-        advise_queue(queue, known)
-        call = Call(row.name, args or {}, queue or row.queue)
-        identity: Any = {"key": key, "on_conflict": on_conflict, "name": name, "meta": meta}
-        ref = client.submit(
-            call, when, queue=queue, tenant=tenant, **identity, **policy, **_members(client, reading, **needs)
-        )
+        check_args(row.schema, args, handler)
+        advise_queue(options["queue"], known)
+        call = Call(row.name, args, options["queue"] or row.queue)
+        ref = client.submit(call, when, key=key, **single, **options, **policy, **_members(client, reading, **needs))
         if wait is not None and not ref.cancelled:
             _print_result(client, ref, wait)
             return
@@ -188,7 +178,7 @@ def _members(
     """The options of `Client.submit` for the jobs that a job waits for."""
     members: list[Any] = list(needs or ())
     if needs_file is not None:
-        from rota.cli.commands.submit_file import read_members  # noqa: PLC0415
+        from rota.cli.files.submit_file import read_members  # noqa: PLC0415
 
         how = {option: value for option, value in reading.items() if option not in {"file", "dry_run"}}
         members += read_members(client, needs_file, needs_handler, **how)
@@ -223,7 +213,6 @@ def _described(ref: JobRef) -> dict[str, Any]:
         "version": count("Reject the change unless the job has this version. `rota show` prints it."),
         "run_now": flag("--run-now", "Also start an extra run now."),
         **REASON,
-        **STORE,
     },
 )
 def update(
@@ -232,7 +221,7 @@ def update(
     queue: str | None,
     version: int | None,
     reason: str | None,
-    store: str | None,
+    client: Client,
     job: Annotated[
         str | None, typer.Argument(metavar="ID", help="The job's id, a unique prefix of the id, its name or its key.")
     ] = None,
@@ -255,10 +244,9 @@ def update(
     when = when_of(once) if once else None
     if queue is not None:
         values["queue"] = queue
-    with common.client(store) as client:
-        if queue is not None:
-            advise_queue(queue, client.run(client.store.handlers()))
-        done = client.update(target, when, args=args, version=version, run_now=run_now, reason=reason, **values)
+    if queue is not None:
+        advise_queue(queue, client.run(client.store.handlers()))
+    done = client.update(target, when, args=args, version=version, run_now=run_now, reason=reason, **values)
     output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
 
 
@@ -269,45 +257,3 @@ def _edited(done: Edited) -> Iterator[str]:
         yield f"ticks that were already due: {done.runs} run" + (", the others are skipped" if done.skipped else "")
     if done.run:
         yield f"extra run now: {output.run_id(done.job_id, done.run)}"
-
-
-@command(
-    "crontab -l | rota import crontab - --tz Europe/Paris --dry-run",
-    "rota import crontab /etc/cron.d/backup --system",
-    options={
-        "handler": text("Write APP.rota_command if several apps have this handler.", "HANDLER"),
-        "queue": text("The queue. Default: the handler's.", "QUEUE"),
-        "tz": text("IANA time zone of lines without CRON_TZ. Default: UTC.", "ZONE"),
-        **text_files.ENCODING,
-        "system": flag("--system", "Expect a user column, as in /etc/crontab and /etc/cron.d."),
-        "dry_run": flag("--dry-run", "Change nothing, and print the result for each line."),
-        **STORE,
-    },
-    group=add_group("import", "Import schedules from other programs."),
-)
-def crontab(
-    file: Annotated[str, typer.Argument(metavar="FILE", help="The crontab. - is stdin.")],
-    handler: str | None,
-    queue: str | None,
-    store: str | None,
-    tz: str | None,
-    encoding: str | None,
-    prefix: Annotated[str, typer.Option(metavar="NAME", help="Prefix of the schedules' names.")] = "crontab",
-    *,
-    system: bool,
-    dry_run: bool,
-) -> None:
-    """Create a schedule for each line of a crontab.
-
-    The commands run in workers whose app has the handler `rota_command`. Like under cron, they are not retried.
-
-    Rota rejects lines that it cannot import, prints the reasons, and exits with code 1. You can import the same file again: only
-    new lines are added. Cancel the schedules of lines that you have changed or removed.
-    """
-    from rota.cli.commands.import_crontab import import_crontab  # noqa: PLC0415
-
-    lines = "\n".join(text_files.lines(file, encoding, strict=False))
-    how: dict[str, Any] = {"handler": handler or "rota_command", "queue": queue, "tz": tz, "system": system}
-    with nullcontext() if dry_run else common.client(store) as client:
-        if not import_crontab(lines, client, prefix=prefix, encoding=encoding, **how):
-            raise typer.Exit(1)

@@ -14,6 +14,7 @@ from rota.cli.options import STORE, text
 from rota.cli.render import output
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
+from rota.sched.member.lifecycle import stop_on_signals
 
 if TYPE_CHECKING:
     from rota.sched.member.settings import Settings
@@ -37,7 +38,6 @@ def web(store: str | None, listen: str | None) -> None:
 
 
 async def _serve(settings: Settings) -> None:
-    from rota.sched.member.lifecycle import stop_on_signals  # noqa: PLC0415 - keeps `rota --help` fast
 
     server, place = load_server(), open_socket(settings.web)
     with closing(place):

@@ -52,7 +52,12 @@ class Rows:
     """
 
     def __init__(
-        self, file: str, names: Iterable[str], encoding: str | None, separator: str | None, ignore: Collection[str]
+        self,
+        file: str,
+        names: Iterable[str],
+        encoding: str | None,
+        separator: str | None,
+        ignore: Collection[str] | None,
     ) -> None:
         self.name = text_files.shown(file)
         self.separator = "\t" if separator in {"tab", r"\t"} else separator
@@ -60,7 +65,7 @@ class Rows:
             raise UsageError(f"--separator is {separator!r}: give one character, such as ';', or the word tab")
         self._lines = text_files.lines(file, encoding, ends=True)
         self._names = set(map(folded, names))
-        self._ignored = set(map(folded, ignore))
+        self._ignored = set(map(folded, ignore or ()))
 
     def __iter__(self) -> Iterator[Row]:
         head = list(islice(self._lines, HEAD))
@@ -73,7 +78,7 @@ class Rows:
         return self._table(head)
 
     def _objects(self, lines: Iterable[str]) -> Iterator[Row]:
-        decode = json.JSONDecoder(object_pairs_hook=_members).decode
+        decode = json.JSONDecoder(object_pairs_hook=_unique).decode
         for number, line in enumerate(lines, 1):
             if not (text := line.strip()):
                 continue
@@ -109,14 +114,16 @@ class Rows:
             raise UsageError(
                 f"{self.name} is a drawn table, with a line below its header: save it as CSV, as `psql --csv` does"
             )
-        lines = _Remembering(chain(head[start + 1 :], self._lines))
+        written: list[str] = []
+        lines = _noted(chain(head[start + 1 :], self._lines), written)
         number = start + 1
         try:
             for cells in csv.reader(lines, delimiter=self.separator, skipinitialspace=padded, strict=True):
                 number += 1
-                bare, written = [cell.strip() for cell in cells], lines.take()
+                bare = [cell.strip() for cell in cells]
                 if padded:  # spaces around a cell only align it, but those inside quotes are text
                     cells[:] = (cell if _in_quotes(cell, written) else cell.strip() for cell in cells)
+                written.clear()
                 if not any(bare) or (bare == header and len(columns) > 1):  # joined files repeat their header
                     continue
                 problem = self._misfit(bare, header, columns)
@@ -164,21 +171,11 @@ class Rows:
         return None
 
 
-class _Remembering:
-    """Passes lines on, and keeps those of the current row. `csv` does not tell which cells had quotes."""
-
-    def __init__(self, lines: Iterator[str]) -> None:
-        self._lines = lines
-        self._row: list[str] = []
-
-    def __iter__(self) -> Iterator[str]:
-        for line in self._lines:
-            self._row.append(line)
-            yield line
-
-    def take(self) -> list[str]:
-        row, self._row = self._row, []
-        return row
+def _noted(lines: Iterable[str], written: list[str]) -> Iterator[str]:
+    """Passes lines on, and adds them to `written`. `csv` does not tell which cells had quotes."""
+    for line in lines:
+        written.append(line)
+        yield line
 
 
 def _in_quotes(cell: str, written: Sequence[str]) -> bool:
@@ -192,7 +189,7 @@ def _split(line: str, separator: str) -> list[str]:
         return []
 
 
-def _members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Refuses a repeated name, of which `json` would keep only the last value."""
     found = dict(pairs)
     if len(found) < len(pairs):

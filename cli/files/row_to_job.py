@@ -7,9 +7,9 @@ import shlex
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.cli.definition import DEFINITION, KINDS, advise_queue, defined
 from rota.cli.files.cells import canonical, formats_of, is_local
 from rota.cli.files.read_rows import Cell, folded
+from rota.cli.options import DEFINITION, KINDS, advise_queue, defined
 from rota.cli.render import output
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
@@ -60,13 +60,7 @@ class RowJobs:
         how: The way to name one handler for all rows.
     """
 
-    def __init__(
-        self,
-        known: dict[str, HandlerRow],
-        shared: Mapping[str, Any],
-        cells: Cells,
-        how: str = "write `rota submit HANDLER --file`",
-    ) -> None:
+    def __init__(self, known: dict[str, HandlerRow], shared: Mapping[str, Any], cells: Cells, how: str) -> None:
         self._how = how
         self._known = known
         self._shared = {name: value for name, value in shared.items() if value}

@@ -15,14 +15,10 @@ from itertools import chain
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
-from rota.cli.options import text
 from rota.sched.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
-
-ENCODING = {"encoding": text("The file's encoding, such as cp1252. Rota recognises UTF-8, UTF-16 and UTF-32.", "NAME")}
-"""The option `--encoding`, for each command that reads a text file."""
 
 _BLOCK = 65536
 _MARKS = (  # the mark of UTF-32-LE begins with that of UTF-16-LE

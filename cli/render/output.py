@@ -165,6 +165,40 @@ def listing(rows: Sequence[Row], columns: Columns, empty: str) -> None:
     table(list(columns), ([cell(row, column) for column in columns.values()] for row in rows), empty)
 
 
+class Progress:
+    """A progress bar on stderr, if that is a terminal. It appears with the first step, and disappears at the end."""
+
+    def __init__(self, what: str) -> None:
+        self._what = what
+        self._bar: Any = None
+
+    def advance(self, done: int, total: int) -> None:
+        if not sys.stderr.isatty():
+            return
+        if self._bar is None:
+            from rich import console, progress  # noqa: PLC0415 - only for people
+
+            columns = (progress.BarColumn(), progress.MofNCompleteColumn(), progress.TimeRemainingColumn())
+            self._bar = progress.Progress(self._what, *columns, console=console.Console(stderr=True), transient=True)
+            self._bar.add_task("", total=total)
+            self._bar.start()
+        self._bar.advance(self._bar.task_ids[0], done)
+
+    def close(self) -> None:
+        if self._bar is not None:
+            self._bar.stop()
+
+
+def cut(text: str, most: int) -> str:
+    """The beginning of a text that is too long, with an ellipsis."""
+    return text if len(text) <= most else f"{text[: most - 1]}…"
+
+
+def brief(value: object, most: int = 200) -> str:
+    """The beginning of a JSON value."""
+    return cut(json.dumps(value, ensure_ascii=False), most)
+
+
 def run_id(job_id: str, scheduled_for: str) -> str:
     """Formats the name of a run with a shortened job id, for people."""
     return f"{short(job_id)}@{scheduled_for}"

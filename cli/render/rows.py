@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 from rota.cli.render import output
+from rota.cli.render.output import brief
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
+from rota.sched.client.explain.needs import waits_text
+from rota.sched.model.edits import change_text
 from rota.sched.model.needs import is_waiting
 
 if TYPE_CHECKING:
@@ -166,8 +168,6 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
 
 
 def _future(view: JobView, job: Row) -> Iterator[str]:
-    from rota.sched.client.explain.needs import waits_text  # noqa: PLC0415 - keeps `rota --help` fast
-    from rota.sched.model.edits import change_text  # noqa: PLC0415
 
     named = f"{job['name']}, " if job["name"] else ""
     start = "after other jobs" if is_waiting(job["policy"]) else f"next at {job['next_run_at']}"
@@ -230,9 +230,3 @@ def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
     for name, text in _NOTES.items():
         if values[name]:
             yield "  " + text.format_map(values)
-
-
-def brief(value: object) -> str:
-    """The beginning of a JSON value."""
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= 200 else f"{text[:199]}…"

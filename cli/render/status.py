@@ -7,7 +7,7 @@ from textwrap import wrap
 from typing import TYPE_CHECKING
 
 from rich.text import Text
-from rota.cli.render.output import duration, when
+from rota.cli.render.output import cut, duration, when
 from rota.sched.base.ids import short
 from rota.sched.model.expect import overdue_text
 from rota.sched.store.common.overdue import LISTED
@@ -63,22 +63,16 @@ def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, he
     height: the number of lines that fit. It limits what is listed, and of several problems, only the first ones are explained.
     """
     width = min(width, WIDTH)
-    why = [Text(f"  {name}: {'; '.join(DEGRADED.get(name, ()))}", "red") for name in view.degraded]
+    why = [f"  {name}: {'; '.join(DEGRADED.get(name, ()))}" for name in view.degraded]
     if height:
-        why = [
-            Text(line)
-            for each in why[:2]
-            for line in wrap(each.plain.strip(), width - 2, initial_indent="  ", subsequent_indent="    ")
-        ]
-        for each in why:
-            each.stylize("red")
-    top = [_head(view), *why, *_totals(view, rates), *_troubles(view, width)]
+        why = [line for each in why[:2] for line in wrap(each, width - 2, subsequent_indent="    ")]
+    top = [_head(view), *(Text(line, "red") for line in why), *_totals(view, rates), *_troubles(view, width)]
     members, queues = _members(view, rates, width), [*_queues(view, width), *_limits(view, width)]
     if height:
         room = max(4, height - len(top) - 2)
         share = max(room // 2, room - len(queues))
-        members = _cut(members, share, "members")
-        queues = _cut(queues, room - len(members), "queues")
+        members = _first_lines(members, share, "members")
+        queues = _first_lines(queues, room - len(members), "queues")
     return [*top, Text(), *members, Text(), *queues]
 
 
@@ -87,7 +81,7 @@ def _head(view: StatusView) -> Text:
     if view.degraded:
         state = Text("degraded: " + ", ".join(view.degraded), "bold red")
     owned = "partitions {owned} owned, {unowned} unowned".format_map(view.partitions)
-    return Text.assemble(f"{view.now[:19].replace('T', ' ')} UTC   ", state, f"   {owned}")
+    return Text.assemble(f"{when(view.now)} UTC   ", state, f"   {owned}")
 
 
 def _totals(view: StatusView, rates: Rates | None) -> Iterable[Text]:
@@ -121,18 +115,16 @@ def _troubles(view: StatusView, width: int) -> Iterable[Text]:
     """Yields the first overdue schedules, the last death, and the oldest day of history that should have been deleted."""
     for each in view.overdue[:SHOWN]:
         paused = " (paused)" if each["paused"] else ""
-        yield Text(
-            _short(f"overdue {each['name'] or short(each['job_id'])}{paused}: {overdue_text(each)}", width), "red"
-        )
+        yield Text(cut(f"overdue {each['name'] or short(each['job_id'])}{paused}: {overdue_text(each)}", width), "red")
     if (more := len(view.overdue) - SHOWN) > 0:
         yield Text(f"        and {more}{'+' if len(view.overdue) == LISTED else ''} more: see `rota jobs`", "red")
     if death := view.last_death:
         reason = " ".join(death["reason"].split())
         text = f"{duration(death['age_s'])} ago   {short(death['job_id'])}   {death['handler']} on {death['queue']}: {reason}"
-        yield Text.assemble(("died    ", "bold"), (_short(text, width - 8), "red" if death["age_s"] < 3600 else ""))
+        yield Text.assemble(("died    ", "bold"), (cut(text, width - 8), "red" if death["age_s"] < 3600 else ""))
     for day in view.history.get("late", [])[:1]:
         yield Text(
-            _short(f"late    {day['day']} since {day['since'][:16]}: {day['why'] or 'see rota doctor'}", width), "red"
+            cut(f"late    {day['day']} since {day['since'][:16]}: {day['why'] or 'see rota doctor'}", width), "red"
         )
 
 
@@ -145,7 +137,7 @@ def _members(view: StatusView, rates: Rates | None, width: int) -> list[Text]:
         done = sum(m["ended"].get(kind, 0) for kind in ALWAYS)
         rate = rates.of(m["id"]) if rates else {}
         speed = "silent" if silent else f"{sum(rate.get(kind, 0.0) for kind in ALWAYS):.0f}/s" if rate else "-"
-        process = (m["id"], m["kind"], _short(m["host"], host), m["pid"], m["partitions"], m["running"])
+        process = (m["id"], m["kind"], cut(m["host"], host), m["pid"], m["partitions"], m["running"])
         lines.append(Text(form.format(*process, done, speed, duration(m["beat_s"])), "red" if silent else ""))
     return lines
 
@@ -157,11 +149,11 @@ def _queues(view: StatusView, width: int) -> list[Text]:
     for q in view.queues:
         more = "+" if f"queues.{q['name']}.dead" in view.estimated else ""
         ready, consumers = ("?" if q[each] is None else q[each] for each in ("ready", "consumers"))
-        cells = (_short(q["name"], name), ready, consumers, q["cap"], f"{q['dead']}{more}")
+        cells = (cut(q["name"], name), ready, consumers, q["cap"], f"{q['dead']}{more}")
         lines.append(Text(form.format(*cells), "yellow" if q["paused"] or q["capped"] else ""))
         if q["paused"]:
             why = f": {q['paused_reason']}" if q["paused_reason"] else ""
-            lines.append(Text(_short(f"  paused by {q['paused_by']}{why}", width), "yellow"))
+            lines.append(Text(cut(f"  paused by {q['paused_by']}{why}", width), "yellow"))
         elif q["capped"]:
             lines.append(Text("  capped: jobs wait in the store until the workers catch up", "yellow"))
     return lines
@@ -174,21 +166,17 @@ def _limits(view: StatusView, width: int) -> list[Text]:
     lines = [Text(), Text(form.format("LIMIT", "ACTIVE", "HELD", "OLDEST SINCE"), "bold")]
     for limit in view.limits:
         if limit["held"] or limit["paused_until"] or limit["paused_keys"]:
-            cells = (_short(limit["name"], name), limit["active"], limit["held"], when(limit["since"]) or "-")
+            cells = (cut(limit["name"], name), limit["active"], limit["held"], when(limit["since"]) or "-")
             lines.append(Text(form.format(*cells), "yellow" if limit["paused_until"] else ""))
         if limit["paused_until"]:
             why = f": {limit['paused_reason']}" if limit["paused_reason"] else ""
-            lines.append(Text(_short(f"  paused by {limit['paused_by']}{why}", width), "yellow"))
+            lines.append(Text(cut(f"  paused by {limit['paused_by']}{why}", width), "yellow"))
         if keys := [each["key"] for each in limit["paused_keys"]]:
-            lines.append(Text(_short(f"  paused keys ({len(keys)}): {', '.join(keys[:width])}", width), "yellow"))
+            lines.append(Text(cut(f"  paused keys ({len(keys)}): {', '.join(keys[:width])}", width), "yellow"))
     return lines if len(lines) > 2 else []
 
 
-def _cut(lines: list[Text], room: int, what: str) -> list[Text]:
+def _first_lines(lines: list[Text], room: int, what: str) -> list[Text]:
     if len(lines) <= room:
         return lines
     return [*lines[: room - 1], Text(f"  and {len(lines) - room + 1} more {what}", "dim")]
-
-
-def _short(text: str, width: int) -> str:
-    return text if len(text) <= width else text[: width - 1] + "…"

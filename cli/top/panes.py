@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import subprocess
-import sys
 from textwrap import wrap
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from rich.text import Text
-from rota.cli.actions import ACTIONS, command, runs_of
+from rota.cli.actions import ACTIONS, command, invocation, runs_of
 from rota.cli.options import options_for
 from rota.cli.render import output, rows
-from rota.cli.render.handlers import changes_text, failed_text, rate_text, time_text
 from rota.cli.render.status import Rates, picture
+from rota.cli.render.trends import changes_text, failed_text, rate_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
@@ -137,8 +135,8 @@ PANES = (
             ("HANDLER", 16, lambda row: row["handler"]),
             _both("HOUR (DAY)", 13, lambda period: rate_text(period).replace("/min", "/m")),
             _both("FAILED", 13, failed_text),
-            _both("MEDIAN", 13, lambda period: time_text(period["p50_s"])),
-            _both("P95", 13, lambda period: time_text(period["p95_s"])),
+            _both("MEDIAN", 13, lambda period: output.duration(period["p50_s"])),
+            _both("P95", 13, lambda period: output.duration(period["p95_s"])),
             ("NOTES", 0, _remarks),
         ],
         {},
@@ -205,7 +203,7 @@ class Top:
             self._type(key)
         elif self._asked:
             words, self._asked = self._asked, []
-            self.note = self._carry_out(words) if key == "y" else "nothing was changed"
+            self.note = " ".join(self._output(words).split("\n")[-3:]) if key == "y" else "nothing was changed"
         elif key in {"q", "Q", "ctrl-c"}:
             if not self._page:
                 return False
@@ -243,24 +241,16 @@ class Top:
         narrow = {name: value for name, value in self._filters.items() if name in pane.filters and name not in target}
         more = [] if "id" in target else options_for(narrow)
         if key in {"enter", "right"}:
-            words = (
-                ["show", target["id"]]
-                if "id" in target
-                else ["dead", *(f"--{n}={v}" for n, v in target.items() if n != "limit")]
-            )
+            selection = [f"--{name}={value}" for name, value in target.items() if name != "limit"]
+            words = ["show", target["id"]] if "id" in target else ["dead", *selection]
             self._page, self._cursor = self._output(words + more).splitlines(), 0
         elif choose := pane.keys.get(key):
             action = ACTIONS[choose(row)]
             self._asked = command(action, {**{each.name: each.value for each in action.inputs}, **target}) + more
 
-    def _carry_out(self, words: list[str]) -> str:
-        return " ".join(self._output(words).split("\n")[-3:])
-
     def _output(self, words: list[str]) -> str:
-        env = {**os.environ, "ROTA_STORE": self._store, "ROTA_DEBUG": "", "COLUMNS": "200"}
-        done = subprocess.run(  # noqa: S603 - Rota's own commands
-            [sys.executable, "-m", "rota.cli", *words], env=env, capture_output=True, text=True, check=False
-        )
+        line, env = invocation(words, self._store, COLUMNS="200")
+        done = subprocess.run(line, env=env, capture_output=True, text=True, check=False)  # noqa: S603 - Rota's own
         return (done.stdout + done.stderr).strip()
 
     # Drawing.

@@ -22,15 +22,14 @@ _PLOT = Markup(
 
 
 class Bar(NamedTuple):
-    """A bar: its height, the text that appears under the pointer, the part of it that is bad, and its name on the axis.
+    """A bar: its height, the text that appears under the pointer, and the part of it that is bad.
 
-    Without `at`, the axis shows the beginning of the title: `09:30` for `09:30 UTC: 7 runs`.
+    The axis shows the beginning of the title: `09:30` for `09:30 UTC: 7 runs`.
     """
 
     value: float
     title: str
     bad: float = 0.0
-    at: str = ""
 
 
 def _number(value: float) -> str:
@@ -60,7 +59,7 @@ def bars(values: Sequence[Bar], label: str, unit: Callable[[float], str] = _numb
         label=label,
         up=_spans([unit(top), unit(top / 2), "0"]),
         chart=_svg("chart", max(len(values), 1) * STEP, HEIGHT, drawn, label),
-        along=_spans(bar.at or bar.title.partition(": ")[0].removesuffix(" UTC") for bar in named),
+        along=_spans(bar.title.partition(": ")[0].removesuffix(" UTC") for bar in named),
     )
 
 

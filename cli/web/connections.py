@@ -6,10 +6,8 @@ import asyncio
 import time
 from collections import defaultdict
 from itertools import cycle
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from rota.cli.render.load import forecast
-from rota.cli.web.fields import keywords
 from rota.sched.base.errors import RotaError
 from rota.sched.client import trends
 from rota.sched.client.backfill import backfilling
@@ -17,7 +15,6 @@ from rota.sched.client.base import request
 from rota.sched.client.client import AsyncClient
 from rota.sched.client.explain import examining
 from rota.sched.model.backfill import Backfill
-from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -29,14 +26,14 @@ if TYPE_CHECKING:
     from rota.sched.model.trends import HandlerFigures
     from rota.sched.store.protocol import Store
     from rota.sched.store.status import StatusView
-    from rota.sched.store.views import JobView, Row
+    from rota.sched.store.views import JobView
 
-
-# The console's client. It adds cheaper forms of three requests, because an open page repeats them every few seconds.
+    Query = Mapping[str, str]
+    Context = dict[str, Any]
 
 
 class Reader(AsyncClient):
-    """An `AsyncClient` for screens."""
+    """The console's client. It adds cheaper forms of three requests, because an open page repeats them every few seconds."""
 
     @request
     def examine(self, target: str, status: StatusView) -> Plan[tuple[JobView, list[Reason]]]:
@@ -60,7 +57,7 @@ CONNECTIONS = 3
 FRESH = 1.0
 """Users who look at the same time share a status of this age, in seconds."""
 FORECAST = 60.0
-"""Users share a forecast of this age, in seconds."""
+"""Users share a forecast of this age, in seconds. The load changes little within this time."""
 PATIENCE = 10.0
 """The longest wait for the store, in seconds."""
 
@@ -70,53 +67,40 @@ class Desk:
 
     def __init__(self, store: Store) -> None:
         self._clients = [Reader(store, "web", PATIENCE) for _ in range(CONNECTIONS)]
-        self._turns = cycle(self._clients)
-        self._reading = asyncio.Lock()
-        self._status: tuple[float, StatusView | RotaError] | None = None
-        """The last status or error, with its time."""
-        self._sharing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._shared: dict[str, tuple[float, object]] = {}
-        """The answers of `shared`, each with the time until which it counts."""
-        self._forecasting = asyncio.Lock()
-        self._forecasts: dict[str, tuple[float, tuple[Row, list[str]]]] = {}
+        self._next = cycle(self._clients)
+        self._reading: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._answers: defaultdict[str, dict[str, tuple[float, object]]] = defaultdict(dict)
+        """The answers of `shared` by name and key, each with the time until which it counts."""
 
     @property
     def client(self) -> Reader:
-        """The next client."""
-        return next(self._turns)
+        return next(self._next)
 
     async def status(self) -> StatusView:
-        """The status, at most FRESH seconds old."""
-        async with self._reading:
-            if self._status is None or time.monotonic() - self._status[0] > FRESH:
-                try:
-                    found: StatusView | RotaError = await self.client.status()
-                except RotaError as error:
-                    found = error
-                self._status = time.monotonic(), found
-            if isinstance(self._status[1], RotaError):
-                raise self._status[1]
-            return self._status[1]
+        """The status, at most FRESH seconds old. Users share an error, too, so that they do not each wait for the store."""
 
-    async def shared(self, name: str, read: Callable[[], Awaitable[T]]) -> T:
-        """An answer that users share for 20 times as long as it takes to read, from FRESH to FORECAST seconds."""
-        async with self._sharing[name]:
-            until, found = self._shared.get(name, (0.0, None))
+        async def read() -> StatusView | RotaError:
+            try:
+                return await self.client.status()
+            except RotaError as error:
+                return error
+
+        if isinstance(found := await self.shared("status", read, seconds=FRESH), RotaError):
+            raise found
+        return found
+
+    async def shared(self, name: str, read: Callable[[], Awaitable[T]], key: str = "", seconds: float = 0.0) -> T:
+        """An answer that users share for `seconds`. The default is 20 times as long as it takes to read, from FRESH to FORECAST.
+
+        One read of a name runs at a time. The answers for its latest keys are kept.
+        """
+        async with self._reading[name]:
+            until, found = self._answers[name].get(key, (0.0, None))
             if (began := time.monotonic()) >= until:
-                found = await read()
-                self._shared[name] = began + min(FORECAST, max(FRESH, 20 * (time.monotonic() - began))), found
+                found, now = await read(), time.monotonic()
+                until = now + seconds if seconds else began + min(FORECAST, max(FRESH, 20 * (now - began)))
+                self._answers[name] = dict([*self._answers[name].items()][-20:]) | {key: (until, found)}
             return cast("T", found)
-
-    async def forecast(self, filters: Mapping[str, str], jitter: float) -> tuple[Row, list[str]]:
-        """The load of the next 24 hours. It changes little within FORECAST seconds."""
-        key = repr((filters, jitter))
-        async with self._forecasting:
-            at, known = self._forecasts.get(key, (0.0, None))
-            if known is None or time.monotonic() - at > FORECAST:
-                found = self.client.schedules(recent=True, limit=RECENT, **keywords(filters))
-                known = await asyncio.to_thread(forecast, [dict(row) async for row in found], jitter)
-                self._forecasts = dict([*self._forecasts.items()][-20:]) | {key: (time.monotonic(), known)}
-            return known
 
     async def close(self) -> None:
         """Closes all connections."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from cron_descriptor import Options, get_description
 from markupsafe import Markup
-from rota.cli.render import rows
+from rota.cli.render import output, rows
 from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
 from rota.sched.model.edits import change_text
@@ -34,7 +34,7 @@ _UNITS = ((86_400, "d"), (3600, "h"), (60, "min"))
 
 def plain(at: str | None) -> str:
     """A time to the second, with its zone."""
-    return f"{at[:19].replace('T', ' ')} UTC" if at else ""
+    return f"{output.when(at)} UTC" if at else ""
 
 
 def sentence(text: str) -> str:
@@ -82,11 +82,9 @@ def schedule(job: Row) -> str:
     options = Options()
     options.use_24hour_time_format = True
     try:
-        return (
-            get_description(stored["cron"], options)
-            if stored.get("cron")
-            else f"every {duration_text(stored['every'])}"
-        )
+        if stored.get("cron"):
+            return str(get_description(stored["cron"], options))
+        return f"every {duration_text(stored['every'])}"
     except Exception:  # noqa: BLE001 - the row may hold anything, and some expressions have no description
         return rows.schedule(job)
 
@@ -157,17 +155,6 @@ def as_json(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False, indent=2)
 
 
-def compact(value: Any) -> str:
-    """The beginning of a JSON value, on one line."""
-    text = json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= 500 else f"{text[:500]}…"
-
-
-def percent(part: float) -> str:
-    """A part as a percentage."""
-    return f"{part:.0%}"
-
-
 def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:
     """People can edit the store by hand. A value that cannot be formatted becomes a question mark, and does not hide the others."""
 
@@ -184,7 +171,7 @@ def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:
 _ALL: dict[str, Callable[..., Any]] = {
     "as_json": as_json,
     "change": change_text,
-    "compact": compact,
+    "compact": lambda value: output.brief(value, 500),
     "duration": duration,
     "expression": expression,
     "holder": holder,
@@ -196,7 +183,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "local": local,
     "moment": moment,
     "overdue": overdue_text,
-    "percent": percent,
+    "percent": lambda part: f"{part:.0%}",
     "plain": plain,
     "policies": rows.policies,
     "reason": rows.reason,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, NamedTuple
 
 from prometheus_client import CollectorRegistry
 from prometheus_client.core import GaugeMetricFamily
@@ -18,45 +18,35 @@ NAMES = 100
 """At most this many queues and limits get metrics of their own: those with the most messages or held runs."""
 
 
-class Collector:
+class Collector(NamedTuple):
     """Turns the status into metrics."""
 
-    def __init__(self, view: StatusView) -> None:
-        self._view = view
+    view: StatusView
 
-    def collect(self) -> Iterator[Any]:
-        """Yields the metrics."""
-        view = self._view
-        yield _gauges(
-            "rota_jobs",
-            "Jobs that have not ended",
-            "state",
-            {each: view.jobs[each] for each in ("scheduled", "due", "paused")},
-        )
-        yield _gauges("rota_runs", "Live runs", "state", view.runs)
-        yield GaugeMetricFamily("rota_dead_runs", "Dead runs", value=view.dead)
-        yield GaugeMetricFamily("rota_parked_messages", "Messages that Rota could not use", value=view.parked)
-        yield GaugeMetricFamily(
-            "rota_oldest_due_seconds", "Delay of the oldest due job", value=view.lag["oldest_due_s"]
-        )
-        yield _gauges("rota_degraded", "Problems (see rota status)", "problem", dict.fromkeys(view.degraded, 1))
+    def collect(self) -> Iterator[GaugeMetricFamily]:
+        view = self.view
+        jobs = {each: view.jobs[each] for each in ("scheduled", "due", "paused")}
         kinds = [member["kind"] for member in view.members if member["state"] == "live"]
-        yield _gauges(
-            "rota_members", "Live members", "kind", {kind: kinds.count(kind) for kind in ("scheduler", "worker")}
-        )
+        members = {kind: kinds.count(kind) for kind in ("scheduler", "worker")}
         late = {each["name"] or each["job_id"]: seconds_between(each["overdue_at"], view.now) for each in view.overdue}
-        yield _gauges("rota_schedule_overdue_seconds", "Time since a schedule became overdue", "schedule", late)
         queues = sorted(view.queues, key=lambda queue: queue["ready"] or 0, reverse=True)[:NAMES]
+        limits = sorted(view.limits, key=lambda limit: limit["held"], reverse=True)[:NAMES]
+        held = {limit["name"]: limit["held"] for limit in limits}
+        yield _gauges("rota_jobs", "Jobs that have not ended", "state", jobs)
+        yield _gauges("rota_runs", "Live runs", "state", view.runs)
+        yield GaugeMetricFamily("rota_dead_runs", "Dead runs", view.dead)
+        yield GaugeMetricFamily("rota_parked_messages", "Messages that Rota could not use", view.parked)
+        yield GaugeMetricFamily("rota_oldest_due_seconds", "Delay of the oldest due job", view.lag["oldest_due_s"])
+        yield _gauges("rota_degraded", "Problems (see rota status)", "problem", dict.fromkeys(view.degraded, 1))
+        yield _gauges("rota_members", "Live members", "kind", members)
+        yield _gauges("rota_schedule_overdue_seconds", "Time since a schedule became overdue", "schedule", late)
         for name, text in (
             ("ready", "Messages that wait for a worker"),
             ("consumers", "Workers of a queue"),
             ("dead", "Dead runs of a queue"),
         ):
             yield _gauges(f"rota_queue_{name}", text, "queue", {queue["name"]: queue[name] or 0 for queue in queues})
-        limits = sorted(view.limits, key=lambda limit: limit["held"], reverse=True)[:NAMES]
-        yield _gauges(
-            "rota_limit_held", "Runs that wait for a limit", "limit", {limit["name"]: limit["held"] for limit in limits}
-        )
+        yield _gauges("rota_limit_held", "Runs that wait for a limit", "limit", held)
 
 
 def _gauges(name: str, text: str, label: str, values: Mapping[str, float]) -> GaugeMetricFamily:

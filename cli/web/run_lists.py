@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from rota.cli.web.fields import filled, keywords, limit_of, searched
+from rota.cli.web.filters import filled, keywords, limit_of, searched
 from rota.cli.web.formats import described, kind, plain, target
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
@@ -13,14 +13,11 @@ from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.views import JOB_STATES, RECENT
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
-    from rota.cli.web.connections import Desk
+    from rota.cli.web.connections import Context, Desk, Query
     from rota.sched.client.client import AsyncClient
     from rota.sched.store.views import RowKind
-
-    Context = dict[str, Any]
-    Query = Mapping[str, str]
 
 MOST = 10_000
 """The most rows that one action changes. Their ids have to fit into a form, and into the arguments of a command."""

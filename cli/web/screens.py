@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.cli.actions import runs_of
+from rota.cli.render.load import forecast
 from rota.cli.web.batches import members
 from rota.cli.web.charts import STRIP, Bar, bars, strip
-from rota.cli.web.fields import filled, keywords, limit_of, searched
+from rota.cli.web.connections import FORECAST
+from rota.cli.web.filters import filled, keywords, limit_of, searched
 from rota.cli.web.formats import described, duration, plain
 from rota.cli.web.job_screen import job
 from rota.cli.web.run_lists import runs
@@ -19,13 +22,10 @@ from rota.sched.store.status import DEGRADED
 from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
-    from rota.cli.web.connections import Desk
-    from rota.sched.store.views import RunRow
-
-    Context = dict[str, Any]
-    Query = Mapping[str, str]
+    from rota.cli.web.connections import Context, Desk, Query
+    from rota.sched.store.views import Row, RunRow
 
 
 class Screen(NamedTuple):
@@ -41,15 +41,11 @@ async def now(desk: Desk, _: Query) -> Context:
     status = await desk.status()
     deaths = await described(desk.client, [run async for run in desk.client.dead(recent=True, limit=5)])
     ended, slowest = sum(each["ended"] for each in status.hour), max(each["late_s"] for each in status.hour)
-    runs = [
-        Bar(
-            each["ended"],
-            f"{each['minute'][11:16]} UTC: {count_text(each['ended'], 'run')}, {each['dead']} dead",
-            each["dead"],
-        )
-        for each in status.hour
-    ]
-    late = [Bar(each["late_s"], f"{each['minute'][11:16]} UTC: {duration(each['late_s'])}") for each in status.hour]
+    runs, late = [], []
+    for each in status.hour:
+        at, counted = f"{each['minute'][11:16]} UTC", count_text(each["ended"], "run")
+        runs.append(Bar(each["ended"], f"{at}: {counted}, {each['dead']} dead", each["dead"]))
+        late.append(Bar(each["late_s"], f"{at}: {duration(each['late_s'])}"))
     return {
         "command": "rota status",
         "troubles": [(word, *DEGRADED.get(word, ("", ""))) for word in status.degraded],
@@ -93,7 +89,13 @@ async def dead(desk: Desk, query: Query) -> Context:
 async def load(desk: Desk, query: Query) -> Context:
     """The load of all schedules in the next 24 hours."""
     jitter = seconds(query.get("jitter") or "5m", "jitter")
-    value, broken = await desk.forecast(filled(query, JOB_FILTERS), jitter)
+    filters = filled(query, JOB_FILTERS)
+
+    async def read() -> tuple[Row, list[str]]:
+        found = desk.client.schedules(recent=True, limit=RECENT, **keywords(filters))
+        return await asyncio.to_thread(forecast, [dict(row) async for row in found], jitter)
+
+    value, broken = await desk.shared("forecast", read, repr((filters, jitter)), FORECAST)
     start = datetime.fromisoformat(value["from"]).astimezone(UTC)
 
     def chart(name: str) -> Any:

@@ -21,13 +21,12 @@ from urllib.parse import parse_qsl, unquote, urlencode, urlsplit
 import jinja2
 import uvicorn
 from rota.cli.actions import ACTIONS, command
-from rota.cli.web.access import Access, Guard, Prefix, User, own_path
-from rota.cli.web.ask import action_of, again, ask
+from rota.cli.web.access import Access, Guard, Prefix, own_path
+from rota.cli.web.actions import Work, Works, action_of, again, ask
 from rota.cli.web.connections import Desk
+from rota.cli.web.filters import offers
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
-from rota.cli.web.offers import offers
-from rota.cli.web.run_actions import Work, Works
 from rota.cli.web.screens import SCREENS
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
 from rota.sched.model.attempts import is_spoiled
@@ -58,7 +57,7 @@ _TEMPLATES = jinja2.Environment(
     lstrip_blocks=True,
 )
 _TEMPLATES.filters |= WORDS
-_TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS)
+_TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS, screens=SCREENS, actions=ACTIONS)
 _TEMPLATES.tests.update(spoiled=is_spoiled)
 
 
@@ -105,23 +104,10 @@ async def _render(request: Request, template: str, status: int = 200, **context:
             raise
         health = None
     done = request.app.state.works.get(request.query_params.get("done", ""))
-    user: User = request.scope["user"]
     here = f"{own_path(request.scope)}?{urlencode([each for each in request.query_params.multi_items() if each[0] != 'done'])}"
-    shared = {
-        "screens": SCREENS,
-        "path": request.scope["path"],
-        "root": request.scope.get("root_path", ""),
-        "query": request.query_params,
-    }
-    shared |= {
-        "status": health,
-        "now": health and health.now,
-        "user": user,
-        "done": done,
-        "here": here.rstrip("?"),
-        "actions": ACTIONS,
-    }
-    page = _TEMPLATES.get_template(template).render(**shared, **context)
+    context |= {"path": request.scope["path"], "root": request.scope.get("root_path", ""), "here": here.rstrip("?")}
+    context |= {"query": request.query_params, "user": request.scope["user"], "done": done}
+    page = _TEMPLATES.get_template(template).render(context, status=health, now=health and health.now)
     return HTMLResponse(page, status)
 
 

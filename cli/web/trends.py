@@ -7,9 +7,10 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from markupsafe import Markup
-from rota.cli.render.handlers import changes_text, failed_text, rate_text, time_text
+from rota.cli.render import output
+from rota.cli.render.trends import changes_text, failed_text, rate_text
 from rota.cli.web.charts import Bar, bars
-from rota.cli.web.fields import filled, limit_of
+from rota.cli.web.filters import filled, limit_of
 from rota.cli.web.formats import duration
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import UsageError
@@ -66,17 +67,12 @@ def _shown(row: HandlerFigures) -> dict[str, Any]:
 def _hours(row: HandlerFigures, minute: float) -> list[tuple[str, Markup]]:
     """The charts of one handler, with their captions."""
     times = [f"{datetime.fromtimestamp(3600 * (minute // HOUR - age), UTC):%H:%M} UTC" for age in range(23, -1, -1)]
-    hours = list(zip(times, row["hours"], strict=True))
-    attempts = [
-        Bar(
-            each["attempts"],
-            f"{at}: {count_text(each['attempts'], 'attempt')}, {each['failed']:,} failed",
-            each["failed"],
-        )
-        for at, each in hours
-    ]
-    medians = [Bar(each["p50_s"] or 0.0, f"{at}: {time_text(each['p50_s'])}") for at, each in hours]
-    slowest = [Bar(each["p95_s"] or 0.0, f"{at}: {time_text(each['p95_s'])}") for at, each in hours]
+    attempts, medians, slowest = [], [], []
+    for at, each in zip(times, row["hours"], strict=True):
+        counted = count_text(each["attempts"], "attempt")
+        attempts.append(Bar(each["attempts"], f"{at}: {counted}, {each['failed']:,} failed", each["failed"]))
+        medians.append(Bar(each["p50_s"] or 0.0, f"{at}: {output.duration(each['p50_s'])}"))
+        slowest.append(Bar(each["p95_s"] or 0.0, f"{at}: {output.duration(each['p95_s'])}"))
     return [
         ("Attempts in each hour, failed ones in red", bars(attempts, "the attempts, hour by hour")),
         ("Median duration", bars(medians, "the median duration, hour by hour", duration)),

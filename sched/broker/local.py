@@ -8,15 +8,14 @@ them again.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from dataclasses import dataclass, field
-from functools import partial
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
 from rota.sched.base.errors import Unreachable, UsageError
-from rota.sched.broker.messages import Delivery, Depth, Outgoing, Publish
+from rota.sched.broker.messages import Delivery, Depth, Outgoing, Publish, notify
+from rota.sched.broker.protocol import Publisher
 from rota.sched.broker.topology import (
     COMMAND_QUEUE,
     COMMANDS,
@@ -37,8 +36,6 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.protocol import OnMessage, OnUp
     from rota.sched.broker.topology import Topology
-
-log = logging.getLogger(__name__)
 
 _places: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, Place]] = WeakKeyDictionary()
 """The brokers of each event loop, by URL and namespace."""
@@ -78,7 +75,7 @@ class Reader:
     prefetch: int
     on_message: OnMessage
     priority: int = 0
-    held: int = 0
+    unacked: int = 0
 
 
 @dataclass(eq=False)
@@ -101,8 +98,8 @@ class Place:
             return self.put(COMMAND_QUEUE if key in COMMANDS else PARKED, message)
         if exchange in {JOBS, ""}:
             return self.put(key, message)
-        for _, name, on_message in [each for each in self.subscribers if each[1] == exchange]:
-            _call(on_message, Delivery(0, 0, name, message.body, Message(message, None), redelivered=False))
+        for _, name, on_message in [each for each in self.subscribers if each[1] == exchange and each[0].up]:
+            notify(on_message, Delivery(0, 0, name, message.body, Message(message, None), redelivered=False))
         return self.put(exchange, message) if exchange in {DEAD, PARKED} else False
 
     def _arrive(self, queue: str, message: Outgoing) -> None:
@@ -117,6 +114,10 @@ class Place:
         self.move()
         return True
 
+    def reading(self, queue: str) -> list[Reader]:
+        """The readers of a queue whose connection is up."""
+        return [each for each in self.readers if each.queue == queue and each.link.up]
+
     def move(self) -> None:
         """Delivers messages in the next turn of the event loop."""
         if not self._moving:
@@ -127,10 +128,10 @@ class Place:
         self._moving = False
         for name, messages in self.queues.items():
             while messages:
-                free = [each for each in self.readers if each.queue == name and each.held < each.prefetch]
+                free = [each for each in self.reading(name) if each.unacked < each.prefetch]
                 if not free:
                     break
-                reader = max(free, key=lambda each: (each.priority, -each.held))
+                reader = max(free, key=lambda each: (each.priority, -each.unacked))
                 reader.link.deliver(reader, messages.popleft())
 
 
@@ -185,13 +186,13 @@ class LocalLink:
 
     async def passive(self, queue: str) -> Depth | None:
         messages = self.place.queues.get(queue)
-        return None if messages is None else Depth(len(messages), sum(r.queue == queue for r in self.place.readers))
+        return None if messages is None else Depth(len(messages), len(self.place.reading(queue)))
 
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
         return [await self.passive(queue) for queue in queues]
 
 
-class LocalPublisher(LocalLink):
+class LocalPublisher(LocalLink, Publisher):
     """Publishes messages. They are confirmed in the next turn of the event loop."""
 
     _in_flight = 0
@@ -207,12 +208,7 @@ class LocalPublisher(LocalLink):
         outcome = Publish.UNKNOWN
         if self.up:
             outcome = Publish.CONFIRMED if self.place.route(message) or not message.mandatory else Publish.RETURNED
-        _call(done, outcome)
-
-    async def send(self, message: Outgoing) -> Publish:
-        outcome: asyncio.Future[Publish] = asyncio.get_running_loop().create_future()
-        self.publish(message, outcome.set_result)
-        return await outcome
+        notify(done, outcome)
 
     async def flush(self, wait: float) -> bool:
         del wait
@@ -229,7 +225,6 @@ class LocalConsumer(LocalLink):
         self.epoch = 0
         self._tag = 0
         self._open: dict[int, tuple[Reader, Message]] = {}
-        self._waiting: list[Callable[[Place], None]] = []
 
     @property
     def held(self) -> int:
@@ -238,45 +233,34 @@ class LocalConsumer(LocalLink):
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         self.epoch += 1
         await super().start(wait, store=store)
-        for begin in self._waiting:
-            begin(self.place)
         self.place.move()
 
     async def close(self) -> None:
         """Ends the epoch. Its deliveries return to their queues."""
-        if self.up:
-            place = self.place
-            place.readers = [each for each in place.readers if each.link is not self]
-            place.subscribers = [each for each in place.subscribers if each[0] is not self]
-            self._give_back(sorted(self._open, reverse=True))
+        await self.cancel()
+        place = self._find()
+        place.subscribers = [each for each in place.subscribers if each[0] is not self]
+        self._give_back(sorted(self._open, reverse=True))
         self.epoch += 1
         await super().close()
 
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
-        self._begin(partial(_add_reader, Reader(self, queue, prefetch, on_message)))
+        self._find().readers.append(Reader(self, queue, prefetch, on_message))
+        self._find().move()
 
     async def subscribe(self, exchange: str, on_message: OnMessage) -> None:
-        self._begin(lambda place: place.subscribers.append((self, exchange, on_message)))
-
-    def _begin(self, begin: Callable[[Place], None]) -> None:
-        """Begins to consume, now or as soon as the connection is up."""
-        if not self.up:
-            self._waiting.append(begin)
-            return
-        begin(self.place)
-        self.place.move()
-
-    def _readers(self, queue: str | None) -> Iterable[Reader]:
-        return [each for each in self._find().readers if each.link is self and queue in {None, each.queue}]
+        self._find().subscribers.append((self, exchange, on_message))
 
     async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
-        for old in self._readers(queue):  # the new reader does not count the deliveries of the old one
-            self._find().readers.remove(old)
-            self._begin(partial(_add_reader, Reader(self, queue, prefetch, old.on_message, priority)))
+        place = self._find()
+        for old in [each for each in place.readers if each.link is self and each.queue == queue]:
+            place.readers.remove(old)  # the new reader does not count the deliveries of the old one
+            place.readers.append(Reader(self, queue, prefetch, old.on_message, priority))
+        place.move()
 
     async def cancel(self, queue: str | None = None) -> None:
-        for reader in self._readers(queue):
-            self._find().readers.remove(reader)
+        place = self._find()
+        place.readers = [each for each in place.readers if each.link is not self or queue not in {None, each.queue}]
 
     async def check(self) -> None:
         """Nothing to check: this broker loses no consumer."""
@@ -284,10 +268,10 @@ class LocalConsumer(LocalLink):
     def deliver(self, reader: Reader, message: Message) -> None:
         """Passes a message to the callback of a reader."""
         self._tag += 1
-        reader.held += 1
+        reader.unacked += 1
         self._open[self._tag] = (reader, message)
         delivery = Delivery(self._tag, self.epoch, reader.queue, message.sent.body, message, message.redelivered)
-        _call(reader.on_message, delivery)
+        notify(reader.on_message, delivery)
 
     def _settle(self, delivery: Delivery) -> Message | None:
         """Removes a delivery from the open ones. None if it was settled before, or belongs to an earlier epoch."""
@@ -295,7 +279,7 @@ class LocalConsumer(LocalLink):
         if found is None:
             return None
         reader, message = found
-        reader.held -= 1
+        reader.unacked -= 1
         self._find().move()
         return message
 
@@ -319,19 +303,7 @@ class LocalConsumer(LocalLink):
         """Returns deliveries to the front of their queues."""
         for tag in tags:
             reader, message = self._open.pop(tag)
-            reader.held -= 1
+            reader.unacked -= 1
             message.redelivered = True
             self._find().queues[reader.queue].appendleft(message)
         self._find().move()
-
-
-def _add_reader(reader: Reader, place: Place) -> None:
-    place.readers.append(reader)
-
-
-def _call(callback: Callable[[Any], None], value: object) -> None:
-    """Calls a callback. Logs its exceptions, as other callbacks must still be called."""
-    try:
-        callback(value)
-    except Exception:
-        log.exception("a callback of the broker failed")

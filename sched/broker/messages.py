@@ -6,12 +6,15 @@ A publisher sends an `Outgoing` and receives its outcome, a `Publish`. A consume
 from __future__ import annotations
 
 import enum
+import logging
 from dataclasses import KW_ONLY, dataclass
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
+log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 DIRECT_REPLY = "amq.rabbitmq.reply-to"
 """The prefix of a `reply_to` that needs no queue. RabbitMQ passes the reply to the client, if the client is still connected."""
@@ -108,3 +111,11 @@ class Depth:
 
     messages: int
     consumers: int
+
+
+def notify(callback: Callable[[T], None], value: T) -> None:
+    """Passes an outcome or a delivery to a callback. Logs its exceptions, so that the other callbacks are still called."""
+    try:
+        callback(value)
+    except Exception:
+        log.exception("a callback for %s failed", value)

@@ -10,9 +10,9 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+from contextlib import aclosing
 from dataclasses import dataclass, fields
 from datetime import UTC, datetime
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rfc3339
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.messages import Delivery, Properties
     from rota.sched.broker.protocol import Consumer, Publisher
-    from rota.sched.broker.rabbitmq import Publisher as RabbitPublisher
     from rota.sched.broker.rabbitmq.channel import Got
+    from rota.sched.broker.rabbitmq.link import BrokerLink
 
 log = logging.getLogger(__name__)
 
@@ -164,24 +164,12 @@ class Parked:
         return {f.name: getattr(self, f.name) for f in fields(self) if f.name != "got"}
 
 
-async def parked(publisher: RabbitPublisher) -> AsyncGenerator[tuple[Parked, Callable[[], None]], None]:
-    """Yields all parked messages, the oldest first, each with a function that removes it.
-
-    The other messages return to the queue when the iteration ends, even if this process dies.
-    """
-    depth = await publisher.passive(PARKED)
-    ready = 0 if depth is None else depth.messages
-    from rota.sched.broker.rabbitmq.channel import Calls  # noqa: PLC0415 - only RabbitMQ has messages to list
-
-    calls = await Calls.open(publisher.wire)
-    try:
-        for _ in range(ready):  # a limit, because replayed messages may be parked again meanwhile
-            got = await calls.get(PARKED)
-            if got is None:
-                break
-            yield _read(got), partial(calls.cast, calls.raw.basic_ack, delivery_tag=got.tag)
-    finally:
-        calls.shut()
+async def parked(link: BrokerLink) -> AsyncGenerator[tuple[Parked, Callable[[], None]], None]:
+    """Yields all parked messages, the oldest first, as `BrokerLink.first` does."""
+    depth = await link.passive(PARKED)  # a limit, because replayed messages may be parked again meanwhile
+    async with aclosing(link.first(PARKED, depth.messages if depth else 0)) as messages:
+        async for got, remove in messages:
+            yield _read(got), remove
 
 
 def _read(got: Got) -> Parked:

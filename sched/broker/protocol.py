@@ -12,6 +12,7 @@ Messages may arrive twice and in any order. If a message is lost all the same, a
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 if TYPE_CHECKING:
@@ -79,6 +80,14 @@ class Publisher(Link, Protocol):
 
     async def send(self, message: Outgoing) -> Publish:
         """Publishes a message and waits for the outcome."""
+        outcome: asyncio.Future[Publish] = asyncio.get_running_loop().create_future()
+
+        def done(result: Publish) -> None:
+            if not outcome.done():
+                outcome.set_result(result)
+
+        self.publish(message, done)
+        return await outcome
 
     async def flush(self, wait: float) -> bool:
         """Waits until no message is in flight, but at most `wait` seconds. Returns whether all messages have an outcome."""

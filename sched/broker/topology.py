@@ -25,7 +25,7 @@ discard them.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 
@@ -221,6 +221,13 @@ def work_topology(queue: str) -> Topology:
 def event_queue(name: str) -> Queue:
     """The queue in which events wait for the readers of a name. Raises UsageError for an invalid name."""
     return Queue(f"{EVENTS}.reader.{check_name(name, 'name')}", _quorum())
+
+
+def event_keys(types: Sequence[str], queue: str | None, handler: str | None) -> list[str]:
+    """The keys of the bindings that select events. Without types, all count. Raises UsageError for an invalid name."""
+    queue = "*" if queue is None else check_name(queue, "queue")
+    handler = "#" if handler is None else check_name(handler, "handler")
+    return [f"{each}.{queue}.{handler}" for each in types or ["*.*"]]
 
 
 EXCHANGES = frozenset(thing.name for thing in shared_topology() if isinstance(thing, Exchange)) | {""}

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from rota.sched.client.client import AsyncClient as AsyncClient
     from rota.sched.client.client import Client as Client
     from rota.sched.gateway.client import BrokerClient as BrokerClient
-    from rota.sched.gateway.client_events import Event as Event
+    from rota.sched.gateway.client.events import Event as Event
     from rota.sched.handlers.context import Context as Context
     from rota.sched.handlers.context import RunFilter as RunFilter
     from rota.sched.handlers.context import current_run as current_run
@@ -86,7 +86,7 @@ _HOMES = {
     "base.version": "__version__",
     "client.client": "AsyncClient Client",
     "gateway.client": "BrokerClient",
-    "gateway.client_events": "Event",
+    "gateway.client.events": "Event",
     "apps.app": "App",
     "handlers.context": "Context RunFilter current_run",
     "handlers.exceptions": "Cancel NoRetry RetryAfter Snooze",

@@ -189,7 +189,6 @@ class Sandbox:
         self._pools = Pools(self._store, 1)
         self._loop = event_loop.take()
         self._duties = SimulatedScheduler(self._own_client)
-        self._scheduler = self._duties.member
         self._worker = SimulatedWorker(self._own_client, app, limits=limits, pools=self._pools)
         self._kept_at = self.now
         self._faults: list[Fault] = []

@@ -5,7 +5,6 @@ there. A scheduler consumes the rest like any other commands: it acknowledges ea
 
 - The scheduler uses a connection of its own for this. If another scheduler deletes the queue meanwhile, only that connection ends.
 - Quorum queues have no `if-empty`. So the scheduler deletes the queue only after it has seen neither a message nor a consumer.
-  If an older member binds the queue again at that moment, the queue gets only copies of what `rota.commands` gets.
 - In a vhost without the queue, a scheduler sends one probe for each connection, and nothing else.
 """
 
@@ -19,7 +18,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import RotaError
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.protocol import Knocking
-from rota.sched.broker.topology import COMMAND_QUEUE, OLD_COMMAND_QUEUE, entrance
+from rota.sched.broker.topology import COMMAND_QUEUE, OLD_COMMAND_QUEUE
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.member.lifecycle import Backoff, set_within
 from rota.sched.store.views import Filter
@@ -33,8 +32,8 @@ log = logging.getLogger(__name__)
 
 POLL_SECONDS = 0.1
 """The pause between two looks at the queue while the scheduler consumes it."""
-WATCH_SECONDS = 60.0
-"""The longest pause between two looks for the queue, once it has existed. An older member may declare it again."""
+RETRY_SECONDS = 60.0
+"""The longest pause between two tries to retire the queue."""
 HEAD_START = 30.0
 """The longest time that new commands wait for the old ones, in seconds."""
 JOINING = timedelta(minutes=1)
@@ -103,26 +102,25 @@ class OldQueue:
             return
         asyncio.get_running_loop().call_later(HEAD_START, self.emptied.set)
         await self.connected.wait()
-        backoff, watching = Backoff(1.0, WATCH_SECONDS), False
+        backoff, found = Backoff(1.0, RETRY_SECONDS), False
         while True:
             self.connected.clear()
             try:
                 if await self._publisher.knock(OLD_COMMAND_QUEUE):
-                    watching = True
+                    found = True
                     await self._retire()
             except RotaError as error:
-                if watching and self._publisher.up:  # otherwise the link has logged the reason
+                if found and self._publisher.up:  # otherwise the link has logged the reason
                     log.warning("cannot retire the old queue %s yet: %s", OLD_COMMAND_QUEUE, error)
                 await set_within(self.connected, backoff.pause())
                 continue
             self.emptied.set()
-            await (set_within(self.connected, WATCH_SECONDS) if watching else self.connected.wait())
+            await self.connected.wait()
 
     async def _retire(self) -> None:
         """Empties the queue until it can be deleted, which other consumers prevent."""
-        backoff = Backoff(1.0, WATCH_SECONDS)
+        backoff = Backoff(1.0, RETRY_SECONDS)
         while (depth := await self._publisher.passive(OLD_COMMAND_QUEUE)) is not None:
-            await self._publisher.declare(entrance())  # an older member may have bound the queue again
             if depth.messages:
                 await self._empty()
             self.emptied.set()

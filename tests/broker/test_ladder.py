@@ -13,7 +13,8 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
-from rota.sched.broker.rabbitmq import Consumer, Outgoing, Publish, Publisher
+from rota.sched.broker.messages import Outgoing, Publish
+from rota.sched.broker.rabbitmq import Consumer, Publisher
 from rota.sched.broker.topology import DELAY_PREFIX, PARKED, RUNGS, delay_route, delay_seconds, rung, work_queue
 from servers.management import Management
 
@@ -23,7 +24,7 @@ from tests.waiting import until_async
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from rota.sched.broker.rabbitmq import Delivery
+    from rota.sched.broker.messages import Delivery
     from servers import RabbitMQ
 
 pytestmark = pytest.mark.empty_vhost

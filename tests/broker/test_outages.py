@@ -9,7 +9,8 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
-from rota.sched.broker.rabbitmq import Consumer, Outgoing, Publish, Publisher
+from rota.sched.broker.messages import Outgoing, Publish
+from rota.sched.broker.rabbitmq import Consumer, Publisher
 from rota.sched.broker.rabbitmq import publisher as publishing
 from rota.sched.broker.topology import JOBS, work_queue
 
@@ -19,7 +20,7 @@ from tests.waiting import until_async
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from rota.sched.broker.rabbitmq import Delivery
+    from rota.sched.broker.messages import Delivery
     from servers import RabbitMQ
 
 

@@ -10,8 +10,9 @@ from urllib.parse import quote, unquote, urlsplit
 
 import pytest
 from rota.sched.base.errors import Refused, Unreachable
-from rota.sched.broker.rabbitmq import Consumer, ForeignVhost, Outgoing, Publish, Publisher
-from rota.sched.broker.rabbitmq.owner import MARK
+from rota.sched.broker.messages import Outgoing, Publish
+from rota.sched.broker.rabbitmq import Consumer, Publisher
+from rota.sched.broker.rabbitmq.owner import MARK, ForeignVhost, take_over
 from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, JOBS, PARKED, SUBMIT, delay_route, work_queue
 
 from tests.broker.test_rabbitmq import cut
@@ -60,13 +61,13 @@ async def test_a_vhost_is_taken_over_only_when_no_member_of_its_owner_is_connect
     await taker.start(BOUND)
     async with member(broker_url, OURS):
         with pytest.raises(Refused, match="still connected"):
-            await taker.take_over(THEIRS)
+            await take_over(taker.wire, taker.address, THEIRS)
     async with asyncio.timeout(BOUND):
         while True:
             with contextlib.suppress(Refused):  # the broker may need a moment to notice the end of a connection
-                await taker.take_over(THEIRS)
+                await take_over(taker.wire, taker.address, THEIRS)
                 break
-    await taker.take_over(THEIRS)
+    await take_over(taker.wire, taker.address, THEIRS)
     await taker.close()
     with pytest.raises(ForeignVhost):
         await Publisher(broker_url, "old owner").start(store=OURS)

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from rota.sched.broker.rabbitmq import BrokerLink, probe
-from rota.sched.broker.rabbitmq.probe import leads_somewhere, supported
+from rota.sched.broker.rabbitmq.link import BrokerLink
+from rota.sched.broker.rabbitmq.probe import leads_somewhere, probe, supported
 from rota.sched.broker.topology import DEAD
 
 from tests.conftest import BOUND

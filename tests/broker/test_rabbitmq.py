@@ -13,8 +13,11 @@ import pytest
 from rota.sched.base.errors import UsageError
 from rota.sched.broker import conformance
 from rota.sched.broker.conformance import bodies
-from rota.sched.broker.rabbitmq import BrokerLink, LoginRefused, Outgoing, Publish, Publisher, RabbitMQ
+from rota.sched.broker.messages import Outgoing, Publish
+from rota.sched.broker.rabbitmq import Publisher, RabbitMQ
 from rota.sched.broker.rabbitmq.channel import Calls
+from rota.sched.broker.rabbitmq.connection import LoginRefused
+from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.rabbitmq.publisher import MAX_BODY
 from rota.sched.broker.topology import DEAD, DELIVERY_LIMIT, JOBS, PARKED, delay_route, rung, work_queue
 
@@ -24,7 +27,7 @@ from tests.waiting import until_async
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from rota.sched.broker.rabbitmq import Delivery
+    from rota.sched.broker.messages import Delivery
 
 
 class Pair(conformance.Pair):
@@ -178,7 +181,7 @@ async def test_an_exception_in_an_outcome_callback_does_not_affect_other_publish
     async with Pair(broker_url) as pair:
         pair.publisher.publish(Outgoing(JOBS, "rota.q.mail", b"{}", "m"), bad)
         assert await pair.send("next") is Publish.CONFIRMED
-    assert "a callback for the outcome" in caplog.text
+    assert "a callback for Publish.CONFIRMED failed" in caplog.text
 
 
 async def test_publishes_on_a_link_that_is_down_are_unknown(broker_url):

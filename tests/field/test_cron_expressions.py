@@ -176,7 +176,7 @@ CRONTAB = (
 
 
 def test_crn_23_each_line_of_a_real_crontab_is_imported_or_rejected_with_its_number():
-    """Without `user, rest =` (`entry` in cli/commands/crontab_lines.py), the user is read as the first word of the command."""
+    """Without `user, rest =` (`entry` in cli/files/crontab.py), the user is read as the first word of the command."""
     done = CliRunner().invoke(app, ["import", "crontab", "-", "--system", "--dry-run", "--json"], input=CRONTAB)
     results = {row["line"]: row for row in map(json.loads, done.output.splitlines())}
     assert done.exit_code == 1

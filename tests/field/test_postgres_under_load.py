@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import psycopg
-from rota.cli.commands.doctor_checks import examine
+from rota.cli.commands.doctor import examine
 from rota.sched.member.settings import Settings
 
 

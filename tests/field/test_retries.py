@@ -8,7 +8,7 @@ from functools import partial
 from itertools import pairwise
 
 import pika
-from rota.sched.broker.rabbitmq import BrokerLink
+from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.topology import DEAD, PARKED, delay_route, work_queue
 
 from tests.conftest import BOUND

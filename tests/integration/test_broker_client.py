@@ -32,7 +32,8 @@ from rota.sched.base.tracing import following
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.rabbitmq import Publisher
 from rota.sched.broker.rabbitmq.service import Session
-from rota.sched.gateway import client_requests, events
+from rota.sched.gateway import events
+from rota.sched.gateway.client import requests as client_requests
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.request import Options
 from rota.sched.store import open_store

@@ -10,8 +10,8 @@ import pika
 import psycopg
 import pytest
 from rota import Client, __version__
-from rota.cli.commands import doctor_hosts
-from rota.cli.commands.doctor_checks import examine
+from rota.cli.commands import doctor as doctor_command
+from rota.cli.commands.doctor import examine
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.rabbitmq import policies
 from rota.sched.broker.topology import delay_route
@@ -182,7 +182,7 @@ SEEDED = {
 
 def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet, monkeypatch):
     """The faults come one after the other, on a stack that works."""
-    monkeypatch.setattr(doctor_hosts, "STALE_YEARS", 1000)  # the locked tzdata gets older
+    monkeypatch.setattr(doctor_command, "STALE_YEARS", 1000)  # the locked tzdata gets older
     fleet.rota("submit", "noop")
     fleet.rota("submit", "noop", "--every", "1h", "--name", "hourly")
     settings = Settings(store=fleet.store, broker=fleet.env["ROTA_BROKER"])

@@ -2,7 +2,7 @@
 
 import pytest
 from rota import App, BrokerClient, Call, Client, NotFound, Submission, UsageError, after, every
-from rota.sched.gateway import client_requests
+from rota.sched.gateway.client import requests as client_requests
 from rota.sched.model.names import HandlerRow
 
 from tests.conftest import BOUND

@@ -11,7 +11,6 @@ import pytest
 from rota import Client
 from rota.sched.broker import open_broker, parked
 from rota.sched.broker.topology import COMMAND_QUEUE, COMMANDS, OLD_COMMAND_QUEUE, PARKED, SUBMIT
-from rota.sched.gateway import old_queue
 from rota.sched.gateway.old_queue import OldQueue
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
@@ -143,18 +142,6 @@ async def test_two_schedulers_store_each_job_once_even_if_a_third_one_died_with_
         dying.close()
         await vhost.until_gone()
     assert (jobs(client), vhost.messages(PARKED)) == (20, 0)
-
-
-async def test_a_queue_that_an_old_member_declares_again_goes_again(store_url, broker_url, vhost, client, monkeypatch):
-    monkeypatch.setattr(old_queue, "WATCH_SECONDS", 0.2)
-    async with retiring(store_url, broker_url) as publisher:
-        await vhost.until_gone()
-        await publisher.close()  # so that it cannot delete the queue while the old member declares it
-        vhost.declare()
-        vhost.submit("late")
-        await publisher.start(BOUND)
-        await vhost.until_gone()
-    assert jobs(client) == 1
 
 
 async def test_a_refused_old_command_is_parked_and_can_be_replayed(store_url, broker_url, vhost, client):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from rota.cli.commands.doctor_checks import examine
+from rota.cli.commands.doctor import examine
 from rota.sched.member.settings import Settings
 from rota.sched.store import open_store
 from rota.sched.store.postgres.create_history_days import make_days

@@ -10,7 +10,7 @@ from typing import Literal
 import psycopg
 import pytest
 from rota import App, Client
-from rota.cli.commands import submit_file
+from rota.cli.files import submit_file
 from rota.cli.main import app as command_line
 from rota.sched.model.names import HandlerRow
 from rota.sched.store import open_store
@@ -157,6 +157,12 @@ def test_a_bad_row_is_named_and_nothing_is_stored(shop, monkeypatch, handler, da
     done = shop.submit(data, handler)
     assert (done.exit_code, [each for each in messages if each not in done.output]) == (2, []), done.output
     assert shop.jobs() == []
+
+
+def test_the_check_stops_after_ten_unreadable_rows(shop):
+    done = shop.submit("invoice_id,customer\n" + "1\n" * 20, "bill")
+    assert done.output.count("it ends after 1 of 2 cells") == 10
+    assert done.output.splitlines()[-1].startswith("rota: nothing was stored, and the check stopped at row 11")
 
 
 def test_the_options_of_a_row_override_those_of_the_command(shop):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from rota.cli.commands.import_crontab import read_crontab
+from rota.cli.files.crontab import read_crontab
 from rota.sched.base.errors import UsageError
 from rota.sched.timing.advice import advice
 from rota.sched.timing.schedule import cron

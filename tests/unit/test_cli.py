@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from rich.text import Text
-from rota.cli.commands.preview_batch import answer
+from rota.cli.commands.preview import answer
 from rota.cli.commands.redrive import _Report
 from rota.cli.logs import JsonFormatter, LineFormatter
 from rota.cli.main import app

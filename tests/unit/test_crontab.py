@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import pytest
-from rota.cli.commands.crontab_lines import Entry, Remark, read_crontab
+from rota.cli.files.crontab import Entry, Remark, read_crontab
 from rota.cli.main import app
 from typer.testing import CliRunner
 

@@ -175,7 +175,7 @@ def test_commands_know_buffered_runs_and_warn_on_stderr(sandbox, rota):
         == "rota: overlap=buffer_all is deprecated: use overlap=wait with misfire=run_all and catchup_limit=1000\n"
     )
     sandbox.now = datetime(2026, 1, 1, 3, 30, tzinfo=UTC)
-    sandbox.client.run(sandbox.client.store.fire(sandbox._scheduler, 10))
+    sandbox.client.run(sandbox.client.store.fire(sandbox._duties.member, 10))
     runs, warning = rota("runs", "--state", "buffered")
     assert (len(runs), warning) == (2, "rota: --state buffered is deprecated: use --state held\n")
     (status,), _ = rota("status")

@@ -1,7 +1,7 @@
 """`rota doctor` judges the zone rules and the clocks of all hosts."""
 
 import pytest
-from rota.cli.commands.doctor_hosts import clocks, zones
+from rota.cli.commands.doctor import clocks, zones
 from rota.sched.member.heartbeat import clock_offset
 from rota.sched.timing.zones import zone_source
 

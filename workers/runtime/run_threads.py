@@ -66,9 +66,9 @@ def _start(serve: Callable[[], None]) -> None:
 
 def _close_django() -> None:
     """Closes Django's connections of this thread. Django does that only in the threads of requests."""
-    if runs := sys.modules.get("rota.contrib.django.runs"):
+    if worker := sys.modules.get("rota.contrib.django.worker"):
         with suppress(Exception):  # as below
-            runs.close_in_helper()
+            worker.close_in_helper()
     elif db := sys.modules.get("django.db"):
         with suppress(Exception):  # Django may be half imported, and a broken connection must not end the thread
             configured = sys.modules["django.conf"].settings.configured

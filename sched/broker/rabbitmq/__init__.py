@@ -8,29 +8,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.urls import parse_broker
-from rota.sched.broker.messages import Delivery, Outgoing, Publish
-from rota.sched.broker.rabbitmq.connection import LoginRefused
 from rota.sched.broker.rabbitmq.consumer import Consumer
-from rota.sched.broker.rabbitmq.link import BrokerLink
-from rota.sched.broker.rabbitmq.owner import ForeignVhost
-from rota.sched.broker.rabbitmq.probe import probe
 from rota.sched.broker.rabbitmq.publisher import Publisher
 
 if TYPE_CHECKING:
     from rota.sched.broker.protocol import OnUp
 
-__all__ = [
-    "BrokerLink",
-    "Consumer",
-    "Delivery",
-    "ForeignVhost",
-    "LoginRefused",
-    "Outgoing",
-    "Publish",
-    "Publisher",
-    "RabbitMQ",
-    "probe",
-]
+__all__ = ["Consumer", "Publisher", "RabbitMQ"]
 
 
 class RabbitMQ:
@@ -42,9 +26,7 @@ class RabbitMQ:
         self._namespace = namespace
 
     def publisher(self, name: str, on_up: OnUp | None = None) -> Publisher:
-        """A new connection for publishing."""
         return Publisher(self._url, name, namespace=self._namespace, on_up=on_up)
 
     def consumer(self, name: str, on_up: OnUp | None = None) -> Consumer:
-        """A new connection for consuming."""
         return Consumer(self._url, name, namespace=self._namespace, on_up=on_up)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pika import exceptions, spec
 from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.broker.messages import PROBE, Publish
 from rota.sched.broker.rabbitmq.connection import describe, guarded
 
 if TYPE_CHECKING:
@@ -56,12 +57,14 @@ class Calls:
         self.lost: asyncio.Future[ChannelGone] = asyncio.get_running_loop().create_future()
 
     @classmethod
-    async def open(cls, wire: Wire) -> Calls:
-        """Opens a channel. Raises ChannelGone or Unreachable."""
+    async def open(cls, wire: Wire, *, confirming: bool = False) -> Calls:
+        """Opens a channel, with `confirming` in confirm mode. Raises ChannelGone or Unreachable."""
         if not wire.is_open:
             raise Unreachable("the connection to the broker is down")
         calls = cls(wire)
         await calls.answer(calls._start)
+        if confirming:
+            await calls.call(calls.raw.confirm_delivery, ack_nack_callback=lambda _: None)
         return calls
 
     def _start(self, done: Callable[[Any], None]) -> None:
@@ -91,9 +94,8 @@ class Calls:
 
         def start(done: Callable[[Any], None]) -> None:
             def take(_: Channel, method: Any, properties: Any, body: bytes) -> None:
-                done(
-                    Got(method.delivery_tag, properties, body, *names.inward_route(method.exchange, method.routing_key))
-                )
+                route = names.inward_route(method.exchange, method.routing_key)
+                done(Got(method.delivery_tag, properties, body, *route))
 
             raw.add_callback(guarded(lambda _: done(None)), [spec.Basic.GetEmpty])
             self.cast(raw.basic_get, queue=queue, callback=take)
@@ -101,15 +103,30 @@ class Calls:
         got: Got | None = await self.answer(start)
         return got
 
-    async def answer(self, start: Callable[[Callable[[Any], None]], Any]) -> Any:
+    async def probe(self, exchange: str, key: str, *, patient: bool = False, **properties: Any) -> Publish:
+        """Publishes a message of the type PROBE, and waits for the outcome. The channel has to be in confirm mode."""
+        returned: list[object] = []
+
+        def start(done: Callable[[Any], None]) -> None:
+            self.raw.add_on_return_callback(lambda *message: returned.append(message))
+            for confirm in (spec.Basic.Ack, spec.Basic.Nack):
+                self.raw.add_callback(guarded(done), [confirm])
+            message = {"body": b"", "properties": spec.BasicProperties(type=PROBE, **properties), "mandatory": True}
+            self.cast(self.raw.basic_publish, exchange=exchange, routing_key=key, **message)
+
+        if not isinstance((await self.answer(start, patient=patient)).method, spec.Basic.Ack):
+            return Publish.NACKED
+        return Publish.RETURNED if returned else Publish.CONFIRMED
+
+    async def answer(self, start: Callable[[Callable[[Any], None]], Any], *, patient: bool = False) -> Any:
         """Starts a call, and waits for its answer. `start` gets the function to call with the answer.
 
-        Raises ChannelGone or Unreachable.
+        A `patient` call has no time limit. Raises ChannelGone or Unreachable.
         """
         answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.cast(start, done=lambda value: None if answer.done() else answer.set_result(value))
         either: list[asyncio.Future[Any]] = [answer, self.lost]
-        await asyncio.wait(either, timeout=CALL_TIMEOUT, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(either, timeout=None if patient else CALL_TIMEOUT, return_when=asyncio.FIRST_COMPLETED)
         if answer.done():
             return answer.result()
         if self.lost.done():
@@ -117,7 +134,7 @@ class Calls:
         self.wire.abort("the broker did not answer a call in time")
         raise Unreachable(f"the broker did not answer within {CALL_TIMEOUT:.0f} s")
 
-    def shut(self) -> None:
+    def close(self) -> None:
         """Closes the channel without waiting."""
         if not self.lost.done() and self.wire.is_open:
             with contextlib.suppress(exceptions.AMQPError):

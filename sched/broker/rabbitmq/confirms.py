@@ -6,18 +6,15 @@ numbers up to it. The broker sends a returned message back before it confirms it
 
 from __future__ import annotations
 
-import logging
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from rota.sched.broker.messages import Publish
+from rota.sched.broker.messages import Publish, notify
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rota.sched.broker.messages import Outgoing
-
-log = logging.getLogger(__name__)
 
 Key = tuple[str, str, str]
 """Message id, exchange and routing key, which identify a returned message."""
@@ -60,14 +57,14 @@ class Confirms:
         for each in range(self.settled_through + 1 if multiple else last, last + 1):
             entry = self._pending.pop(each, None)
             if entry is not None:
-                give(entry[1], self._outcome(entry[0], acked=acked))
+                notify(entry[1], self._outcome(entry[0], acked=acked))
 
     def abandon(self) -> None:
         """Reports all open publishes as UNKNOWN, in order, because the channel has closed."""
         pending, self._pending = self._pending, {}
         self._returned.clear()
         for _, done in pending.values():
-            give(done, Publish.UNKNOWN)
+            notify(done, Publish.UNKNOWN)
 
     def _outcome(self, message: Outgoing, *, acked: bool) -> Publish:
         if not acked:
@@ -79,11 +76,3 @@ class Confirms:
                 return Publish.RETURNED
             del self._returned[key]
         return Publish.CONFIRMED
-
-
-def give(done: Callable[[Publish], None], outcome: Publish) -> None:
-    """Reports an outcome to a callback. Logs its exceptions, so that the other callbacks are still called."""
-    try:
-        done(outcome)
-    except Exception:
-        log.exception("a callback for the outcome %s of a publish failed", outcome.name)

@@ -23,11 +23,10 @@ from rota.sched.broker.rabbitmq.connection import guarded
 from rota.sched.broker.rabbitmq.link import BrokerLink
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Callable, Sequence
 
+    from rota.sched.broker.protocol import OnMessage, OnUp
     from rota.sched.broker.rabbitmq.connection import Wire
-
-    OnMessage = Callable[[Delivery], None]
 
 log = logging.getLogger(__name__)
 
@@ -46,9 +45,7 @@ class Consumer(BrokerLink):
     If an `on_message` callback raises, the exception is logged and the epoch ends, so its deliveries return to their queues.
     """
 
-    def __init__(
-        self, url: str, name: str, *, namespace: str = "", on_up: Callable[[], Awaitable[None]] | None = None
-    ) -> None:
+    def __init__(self, url: str, name: str, *, namespace: str = "", on_up: OnUp | None = None) -> None:
         super().__init__(url, name, namespace=namespace, on_up=on_up)
         self.epoch = 0
         self._begun = 0
@@ -62,7 +59,6 @@ class Consumer(BrokerLink):
 
     @property
     def held(self) -> int:
-        """The number of deliveries that the broker counts as unacknowledged here."""
         return len(self._window)
 
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
@@ -80,11 +76,7 @@ class Consumer(BrokerLink):
         await self._begin(queue)
 
     async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
-        """Changes the prefetch of a queue that is being consumed. Current deliveries do not count towards the new value.
-
-        A consumer with a lower `priority` gets messages only while all consumers with a higher priority have reached their
-        prefetch.
-        """
+        """Current deliveries do not count towards the new prefetch."""
         known = self._queues.get(queue)
         if known is None or (known.prefetch, known.priority) == (prefetch, priority):
             return
@@ -135,10 +127,7 @@ class Consumer(BrokerLink):
         return True
 
     def nack(self, delivery: Delivery) -> bool:
-        """Returns a delivery to its queue.
-
-        RabbitMQ 4.3 does not count this as a delivery. Returns False in the same cases as `ack`.
-        """
+        """RabbitMQ 4.3 does not count this as a delivery. Returns False in the same cases as `ack`."""
         return self._drop(delivery, requeue=True)
 
     def reject(self, delivery: Delivery) -> bool:
@@ -147,12 +136,9 @@ class Consumer(BrokerLink):
 
     def _drop(self, delivery: Delivery, *, requeue: bool) -> bool:
         calls = self._calls
-        if (
-            calls is None
-            or not calls.raw.is_open
-            or delivery.epoch != self.epoch
-            or not self._window.drop(delivery.tag)
-        ):
+        if calls is None or not calls.raw.is_open:
+            return False
+        if delivery.epoch != self.epoch or not self._window.drop(delivery.tag):
             return False
         calls.raw.basic_nack(delivery.tag, requeue=requeue)
         return True

@@ -10,13 +10,11 @@ one by one to find it.
 
 from __future__ import annotations
 
-import asyncio
 import re
 from typing import TYPE_CHECKING, Any
 
-from pika import spec
 from rota.sched.base.errors import Unreachable
-from rota.sched.broker.messages import PROBE, Depth
+from rota.sched.broker.messages import Depth
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.topology import WORK_PREFIX, Binding, Exchange, Queue, Topology
 
@@ -48,7 +46,7 @@ class Declarer:
     def close(self) -> None:
         """Closes the channel without waiting."""
         if self._calls is not None:
-            self._calls.shut()
+            self._calls.close()
 
     async def declare(self, topology: Topology) -> list[str]:
         """Declares a topology. Returns a sentence for each object that exists with other properties. Raises Unreachable."""
@@ -71,29 +69,6 @@ class Declarer:
                 return None
             raise Unreachable(f"the broker does not report the depth of queue {queue!r}: {gone}") from gone
         return Depth(answer.method.message_count, answer.method.consumer_count)
-
-    async def knock(self, queue: str) -> bool:
-        """Returns whether a queue exists, and leaves a probe in it if it does. Raises Unreachable.
-
-        `depth` makes RabbitMQ log an error for a missing queue, while a probe just returns.
-        """
-        returned: list[object] = []
-        settled = asyncio.Event()
-        try:
-            calls = await self._open()
-            calls.lost.add_done_callback(lambda _: settled.set())
-            calls.raw.add_on_return_callback(lambda *message: returned.append(message))
-            await calls.call(calls.raw.confirm_delivery, ack_nack_callback=lambda _: settled.set())
-            probe = spec.BasicProperties(type=PROBE)
-            calls.cast(
-                calls.raw.basic_publish, exchange="", routing_key=queue, body=b"", properties=probe, mandatory=True
-            )
-        except ChannelGone as gone:
-            raise Unreachable(f"the broker did not take a probe for queue {queue!r}: {gone}") from gone
-        await settled.wait()  # without a time limit, because an alarm delays the confirm
-        if calls.lost.done():  # for example, because this user may not publish to the default exchange
-            return await self.depth(queue) is not None
-        return not returned
 
     async def remove(self, queue: str) -> bool:
         """Deletes a queue if it is empty and has no consumer. Returns whether the queue is gone. Raises Unreachable.
@@ -148,20 +123,16 @@ class Declarer:
 
 
 def _requests(thing: Exchange | Queue | Binding) -> Iterator[tuple[str, dict[str, Any]]]:
-    yield _request(thing)
-    if isinstance(thing, Binding) and thing.replaces:  # RabbitMQ accepts this even if the queue does not exist
-        yield "queue_unbind", {"queue": thing.replaces, "exchange": thing.source, "routing_key": thing.key}
-
-
-def _request(thing: Exchange | Queue | Binding) -> tuple[str, dict[str, Any]]:
-    """Returns the name of pika's method for an object, with its arguments."""
+    """Yields the names of pika's methods for an object, with their arguments."""
     match thing:
         case Exchange(name, kind, arguments):
             options = {"exchange": name, "exchange_type": kind, "durable": True, "arguments": dict(arguments)}
-            return "exchange_declare", options
+            yield "exchange_declare", options
         case Queue(name, arguments):
-            return "queue_declare", {"queue": name, "durable": True, "arguments": dict(arguments)}
+            yield "queue_declare", {"queue": name, "durable": True, "arguments": dict(arguments)}
         case Binding(source, target, key, to_exchange=True):
-            return "exchange_bind", {"destination": target, "source": source, "routing_key": key}
+            yield "exchange_bind", {"destination": target, "source": source, "routing_key": key}
         case Binding(source, target, key):
-            return "queue_bind", {"queue": target, "exchange": source, "routing_key": key}
+            yield "queue_bind", {"queue": target, "exchange": source, "routing_key": key}
+            if thing.replaces:  # RabbitMQ accepts this even if the queue does not exist
+                yield "queue_unbind", {"queue": thing.replaces, "exchange": source, "routing_key": key}

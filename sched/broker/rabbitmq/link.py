@@ -11,19 +11,23 @@ import asyncio
 import logging
 import random
 from contextlib import closing
+from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.base.urls import parse_broker
+from rota.sched.broker.messages import Publish
+from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone, Got
 from rota.sched.broker.rabbitmq.connection import LoginRefused, Wire, connect, guarded
 from rota.sched.broker.rabbitmq.declare import Declarer
-from rota.sched.broker.rabbitmq.owner import ForeignVhost, claim, take_over
+from rota.sched.broker.rabbitmq.owner import ForeignVhost, claim
 from rota.sched.broker.topology import shared_topology, work_topology
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
     from rota.sched.broker.messages import Depth
+    from rota.sched.broker.protocol import OnUp
     from rota.sched.broker.topology import Topology
 
 log = logging.getLogger(__name__)
@@ -47,12 +51,10 @@ class BrokerLink:
 
     on_up: is awaited after each connect, and can declare the topology. If it raises, the link connects again later.
 
-    Raises UsageError if the URL is invalid.
+    Raises UsageError if the URL is invalid. The methods of `protocol.Link` raise Unreachable while the connection is down.
     """
 
-    def __init__(
-        self, url: str, name: str, *, namespace: str = "", on_up: Callable[[], Awaitable[None]] | None = None
-    ) -> None:
+    def __init__(self, url: str, name: str, *, namespace: str = "", on_up: OnUp | None = None) -> None:
         self.address = parse_broker(url, namespace)
         self.login = self.address.user
         self.name = name
@@ -111,45 +113,46 @@ class BrokerLink:
         self.trouble = "closed"
 
     async def declare(self, topology: Topology | None = None) -> list[str]:
-        """Declares a topology, by default the shared part.
-
-        Returns a sentence for each object that already exists with other arguments. Such objects do not change. Raises
-        Unreachable if the connection is down or closes meanwhile.
-        """
+        """Objects that already exist with other arguments do not change."""
         with closing(Declarer(self.wire)) as declarer:
             return await declarer.declare(topology or shared_topology())
 
     async def declare_work_queue(self, queue: str) -> str | None:
-        """Declares and binds a work queue, which is necessary before a publish to it. Raises Unreachable."""
         return next(iter(await self.declare(work_topology(queue))), None)
 
-    async def take_over(self, store: str) -> None:
-        """Transfers the vhost to `store`. Raises Refused while members of its owner are connected."""
-        await take_over(self.wire, self.address, store)
-
     async def remove(self, queues: Sequence[str]) -> list[str]:
-        """Deletes the given queues if they are empty and have no consumer. Returns the queues that no longer exist."""
         with closing(Declarer(self.wire)) as declarer:
             return [queue for queue in queues if await declarer.remove(queue)]
 
     async def knock(self, queue: str) -> bool:
-        """Returns whether a queue exists, and leaves a probe in it if it does. Raises Unreachable."""
-        with closing(Declarer(self.wire)) as declarer:
-            return await declarer.knock(queue)
+        """`passive` makes RabbitMQ log an error for a missing queue, while a probe just returns."""
+        try:
+            with closing(await Calls.open(self.wire, confirming=True)) as calls:
+                return await calls.probe("", queue, patient=True) is not Publish.RETURNED  # an alarm delays the confirm
+        except ChannelGone:  # for example, because this user may not publish to the default exchange
+            return await self.passive(queue) is not None
+
+    async def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
+        """Yields the first messages of a queue, each with a function that removes it. Raises ChannelGone or Unreachable.
+
+        The other messages return to their places when the iteration ends, even if this process dies.
+        """
+        with closing(await Calls.open(self.wire)) as calls:
+            for _ in range(most):
+                if (got := await calls.get(queue)) is None:
+                    break
+                yield got, partial(calls.cast, calls.raw.basic_ack, delivery_tag=got.tag)
 
     async def passive(self, queue: str) -> Depth | None:
-        """Returns the depth of a queue, given by its broker name. None if it does not exist. Raises Unreachable."""
         (depth,) = await self.depths([queue])
         return depth
 
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
-        """Returns the depths of several queues."""
         with closing(Declarer(self.wire)) as declarer:
             return [await declarer.depth(queue) for queue in queues]
 
     @property
     def foreign(self) -> ForeignVhost | None:
-        """The error, if the vhost belongs to another store."""
         return self._error if isinstance(self._error, ForeignVhost) else None
 
     @property

@@ -50,7 +50,7 @@ async def claim(wire: Wire, address: BrokerAddress, store: str) -> None:
         if gone.reply_code != 403:  # a member without the permission to declare relies on other members
             raise Unreachable(f"the broker did not accept the mark of this store: {gone}") from gone
     finally:
-        calls.shut()
+        calls.close()
 
 
 async def take_over(wire: Wire, address: BrokerAddress, store: str) -> None:
@@ -67,7 +67,7 @@ async def take_over(wire: Wire, address: BrokerAddress, store: str) -> None:
             raise Refused(f"members of the other store are still connected, so stop them first: {foreign}") from None
         raise Unreachable(f"the broker did not remove the mark of the other store: {gone}") from gone
     finally:
-        calls.shut()
+        calls.close()
     return await claim(wire, address, store)
 
 

@@ -13,19 +13,16 @@ from __future__ import annotations
 import contextlib
 import re
 import uuid
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from pika import exceptions, spec
+from pika import exceptions
 from rota.sched.base.errors import Unreachable
-from rota.sched.broker.messages import PROBE
+from rota.sched.broker.messages import Publish
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
-from rota.sched.broker.rabbitmq.connection import guarded
 from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.topology import DELAY_PREFIX, WORK_PREFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rota.sched.broker.rabbitmq.link import BrokerLink
 
 
@@ -40,7 +37,7 @@ async def probe(link: BrokerLink) -> str:
     The test takes about 40 ms and leaves nothing behind. Raises Unreachable.
     """
     try:
-        lacking = [p for p in (WORK_PREFIX, DELAY_PREFIX) if not await _at_least_once(await Calls.open(link.wire), p)]
+        lacking = [p for p in (WORK_PREFIX, DELAY_PREFIX) if not await _at_least_once(link, p)]
     except ChannelGone as gone:
         return f"at-least-once dead-lettering could not be tested: {gone}"
     if not lacking:
@@ -59,20 +56,14 @@ async def leads_somewhere(link: BrokerLink, exchange: str) -> bool:
     Without a queue, the broker returns a mandatory message. The result is also True if the exchange does not exist, because
     members will declare it with its bindings, and if the user may not publish to it.
     """
-    returned: list[Any] = []
-    calls = await Calls.open(link.wire)
     try:
-        await calls.call(calls.raw.confirm_delivery, ack_nack_callback=lambda _: None)
-        calls.raw.add_on_return_callback(lambda *message: returned.append(message))
-        await _publish(calls, exchange, "", spec.BasicProperties(type=PROBE, expiration="0"))  # expires at once
+        with contextlib.closing(await Calls.open(link.wire, confirming=True)) as calls:
+            return await calls.probe(exchange, "", expiration="0") is not Publish.RETURNED  # it expires at once
     except ChannelGone:
         return True
-    finally:
-        calls.shut()
-    return not returned
 
 
-async def _at_least_once(calls: Calls, prefix: str) -> bool:
+async def _at_least_once(link: BrokerLink, prefix: str) -> bool:
     queue = f"{prefix}probe.{uuid.uuid4()}"
     arguments = {
         "x-queue-type": "quorum",
@@ -82,11 +73,11 @@ async def _at_least_once(calls: Calls, prefix: str) -> bool:
         "x-dead-letter-exchange": f"{queue}.nowhere",
         "x-dead-letter-strategy": "at-least-once",
     }
+    calls = await Calls.open(link.wire, confirming=True)
     try:
-        await calls.call(calls.raw.confirm_delivery, ack_nack_callback=lambda _: None)
         await calls.call(calls.raw.queue_declare, queue=queue, durable=True, arguments=arguments)
         for _ in range(6):
-            if not await _publish(calls, "", queue, spec.BasicProperties(delivery_mode=2)):
+            if await calls.probe("", queue, delivery_mode=2) is Publish.NACKED:
                 return True
             got = await calls.get(queue)
             if got is not None:
@@ -95,22 +86,4 @@ async def _at_least_once(calls: Calls, prefix: str) -> bool:
     finally:
         with contextlib.suppress(ChannelGone, Unreachable, exceptions.AMQPError):
             await calls.call(calls.raw.queue_delete, queue=queue)
-        calls.shut()
-
-
-async def _publish(calls: Calls, exchange: str, key: str, properties: spec.BasicProperties) -> bool:
-    """Publishes one message and waits for the confirm. Returns whether the broker accepted it."""
-
-    def start(done: Callable[[Any], None]) -> None:
-        for confirm in (spec.Basic.Ack, spec.Basic.Nack):
-            calls.raw.add_callback(guarded(done), [confirm])
-        calls.cast(
-            calls.raw.basic_publish,
-            exchange=exchange,
-            routing_key=key,
-            body=b"probe",
-            properties=properties,
-            mandatory=True,
-        )
-
-    return isinstance((await calls.answer(start)).method, spec.Basic.Ack)
+        calls.close()

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 from pika import exceptions, spec
 from rota.sched.base.errors import UsageError
-from rota.sched.broker.messages import Publish
+from rota.sched.broker import protocol
+from rota.sched.broker.messages import Publish, notify
 from rota.sched.broker.rabbitmq.channel import Calls
-from rota.sched.broker.rabbitmq.confirms import Confirms, give
+from rota.sched.broker.rabbitmq.confirms import Confirms
 from rota.sched.broker.rabbitmq.connection import guarded
 from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.topology import EXCHANGES
@@ -37,7 +38,7 @@ _AROUND = 20
 """The bytes of a header frame besides the properties (AMQP 0-9-1, 4.2.3 and 4.2.6.1)."""
 
 
-class Publisher(BrokerLink):
+class Publisher(BrokerLink, protocol.Publisher):
     """A connection that publishes messages.
 
     It reaches its full rate with 500 to 2,000 messages in flight, which the caller limits.
@@ -48,9 +49,7 @@ class Publisher(BrokerLink):
     _watch: asyncio.TimerHandle | None = None
 
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
-        """Publishes a message. `done` is called exactly once with the outcome, and never before this method returns.
-
-        The outcome is UNKNOWN if the link is down, or goes down before the answer. Exceptions of `done` are logged.
+        """The outcome is UNKNOWN if the link is down, or goes down before the answer. Exceptions of `done` are logged.
 
         Raises UsageError, without sending anything, for a message that would make the broker close the channel.
         """
@@ -58,7 +57,7 @@ class Publisher(BrokerLink):
             raise UsageError(f"{message!r} would close the channel: not an exchange of Rota, or over {MAX_BODY} bytes")
         out = self._out
         if out is None or not out.raw.is_open:
-            asyncio.get_running_loop().call_soon(give, done, Publish.UNKNOWN)
+            asyncio.get_running_loop().call_soon(notify, done, Publish.UNKNOWN)
             return
         try:
             exchange, key = out.wire.names.outward_route(message.exchange, message.routing_key)
@@ -67,19 +66,7 @@ class Publisher(BrokerLink):
             raise UsageError(f"{message!r} cannot be sent: {error or type(error).__name__}") from error
         self._confirms.add(message, done)
 
-    async def send(self, message: Outgoing) -> Publish:
-        """Publishes a message and waits for the outcome. The confirm timeout limits the wait, unless the broker is blocked."""
-        outcome: asyncio.Future[Publish] = asyncio.get_running_loop().create_future()
-
-        def done(result: Publish) -> None:
-            if not outcome.done():
-                outcome.set_result(result)
-
-        self.publish(message, done)
-        return await outcome
-
     async def flush(self, wait: float) -> bool:
-        """Waits until no message is in flight, but at most `wait` seconds. Returns whether all messages have an outcome."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait):
                 while self._confirms:  # noqa: ASYNC110 - only used when a process ends
@@ -91,9 +78,8 @@ class Publisher(BrokerLink):
         raw, confirms = calls.raw, Confirms()
 
         def on_return(_: Any, method: Any, properties: Any, __: bytes) -> None:
-            confirms.returned(
-                (properties.message_id or "", *wire.names.inward_route(method.exchange, method.routing_key))
-            )
+            route = wire.names.inward_route(method.exchange, method.routing_key)
+            confirms.returned((properties.message_id or "", *route))
 
         raw.add_on_return_callback(guarded(on_return))
         on_confirm = guarded(self._on_confirm, lambda: wire.abort("a confirm failed"))

@@ -7,16 +7,27 @@
 
 from __future__ import annotations
 
-from functools import cache
-from typing import TYPE_CHECKING
+import math
+from contextlib import closing, contextmanager, suppress
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
 
 import django
+from django import db
 from django.apps import apps
-from rota.contrib.django import project, runs
+from django.conf import settings
+from django.core.cache import close_caches
+from django.db import connections
+from django.urls import set_script_prefix
+from rota.contrib.django import project
+from rota.contrib.django.handler_transaction import Atomic
 from rota.sched.handlers.hooks import Hook
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
     from rota.sched.apps.app import App
+    from rota.sched.handlers.context import Context
 
 if not apps.ready:  # a second setup would undo what the project has added to its logging since the first
     django.setup()
@@ -29,8 +40,100 @@ def __getattr__(reference: str) -> App:
         raise AttributeError(reference)
     app = project.load(None if reference == "app" else reference)
     for each in app.apps:
-        each.run_hooks.insert(0, Hook(runs.as_request, "around_run", "ctx"))  # outermost, as other hooks may use caches
+        each.run_hooks.insert(0, Hook(as_request, "around_run", "ctx"))  # outermost, as other hooks may use caches
         for handler in each.handlers.values():
-            handler.thread_hook = runs.own_connections
-    runs.prepare_connections()
+            handler.thread_hook = own_connections
+    prepare_connections()
     return app
+
+
+# Each run gets what Django gives a request. Each run has a thread, in which the ORM works, also for an async handler.
+# Languages, time zones and URL configurations need no reset, because they are context variables, and each run has its own.
+
+_RESET = """reset session authorization; reset role; reset all; close all; unlisten *; discard temp;
+select pg_advisory_unlock_all()"""
+
+
+def prepare_connections() -> None:
+    """Closes the connections that the project has opened while it was imported, and lets Django's pools reset theirs."""
+    for connection in connections.all(initialized_only=True):
+        if not connection.in_atomic_block:
+            connection.close()
+    for alias, database in connections.settings.items():
+        if pool := database["OPTIONS"].get("pool"):
+            wrapper: Any = connections[alias]
+            wrapper.close_pool()
+            options = pool if isinstance(pool, dict) else {}
+            database["OPTIONS"]["pool"] = {**options, "reset": partial(_reset_pooled, wrapper, options.get("reset"))}
+
+
+def _reset_pooled(wrapper: Any, users: Callable[[Any], None] | None, connection: Any) -> None:
+    """A pool calls this for each connection that any thread returns."""
+    connection.autocommit = True
+    connection.execute(_RESET)
+    wrapper._configure_connection(connection)  # noqa: SLF001 - the pool calls it only for a new connection
+    if users:
+        users(connection)
+
+
+def as_request(_: Context) -> Iterator[None]:
+    """Sets and closes what lives in context variables."""
+    set_script_prefix(settings.FORCE_SCRIPT_NAME or "/")
+    try:
+        yield
+    finally:
+        close_caches()
+
+
+@contextmanager
+def own_connections() -> Iterator[None]:
+    """Closes this thread's broken and old connections before and after a run. Those that stay open begin anew."""
+    Atomic.in_worker = True
+    db.close_old_connections()
+    try:
+        yield
+    finally:
+        for used in connections.all(initialized_only=True):
+            _replace(used)
+
+
+def close_in_helper() -> None:
+    """Closes the connections of a thread that a run has only borrowed."""
+    for used in connections.all(initialized_only=True):
+        used.close_at = -math.inf
+        _replace(used)
+
+
+def _replace(used: Any) -> None:
+    """Django's object for a connection has state, too: its log of queries, and the schema of django-tenants."""
+    del connections[used.alias]
+    try:
+        with used.wrap_database_errors:
+            if used.connection is not None and used.autocommit and not used.in_atomic_block and _keep(used):
+                return
+    except db.Error:
+        connections[used.alias].connection = None
+    with suppress(db.Error):
+        used.close()
+
+
+def _keep(used: Any) -> bool:
+    """Resets the session of a connection that this thread keeps for a later run. Returns False if it does not keep it."""
+    used.close_if_unusable_or_obsolete()
+    if used.connection is None or used.settings_dict["OPTIONS"].get("pool"):
+        return False
+    if used.vendor == "postgresql":
+        with closing(used.connection.cursor()) as cursor:
+            cursor.execute(_RESET)
+    _adopt(connections[used.alias], used)
+    return True
+
+
+def _adopt(fresh: Any, used: Any) -> None:
+    """Lets Django set up an open connection as if it were new."""
+    fresh.get_new_connection = lambda _: used.connection
+    try:
+        fresh.connect()
+    finally:
+        del fresh.get_new_connection
+    fresh.close_at, fresh.health_check_done = used.close_at, False

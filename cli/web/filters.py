@@ -1,8 +1,9 @@
-"""Reads the filters and the limit of a screen from its address."""
+"""Reads the filters and the limit of a screen from its address, and finds the values that its filters offer."""
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from rota.cli.options import ANSWERS, moment, option
@@ -11,6 +12,8 @@ from rota.sched.model.filters import RUN_FILTERS, split_pairs
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
+
+    from rota.cli.web.connections import Desk
 
 
 def filled(query: Mapping[str, str], names: Iterable[str]) -> dict[str, str]:
@@ -46,3 +49,24 @@ def searched(command: str, query: Mapping[str, str], names: Collection[str], *mo
     options = [option(name, value) for name, value in filled(query, [*more, *names]).items()]
     ignored = [name for name in filled(query, RUN_FILTERS) if name not in names]
     return {"names": names, "ignored": ignored, "command": shlex.join([*command.split(), *options])}
+
+
+MOST = 500
+"""The most values that a filter offers."""
+
+
+async def offers(desk: Desk, context: Mapping[str, Any]) -> dict[str, list[str]]:
+    """The filters of a screen, each with the values that exist in small tables, in the latest rows, or on the page itself."""
+    status, client, kind = await desk.status(), desk.client, context["kind"]
+    known: dict[str, set[str]] = {
+        "queue": {queue["name"] for queue in status.queues},
+        "handler": set(await client.run(client.store.handlers())),
+        "tenant": {
+            each["name"].removeprefix("tenant:") for each in status.limits if each["name"].startswith("tenant:")
+        },
+    }
+    if tenants := getattr(client.store, "tenants", None):
+        known["tenant"].update(await desk.shared(f"tenants of {kind}", lambda: client.run(tenants(kind, MOST))))
+    for name, values in known.items():
+        values.update(row[name] for row in context.get("rows", ()) if row.get(name))
+    return {name: sorted(known.get(name, ()))[:MOST] for name in context["names"]}

@@ -1,25 +1,28 @@
-"""`rota status` shows the state of the whole system once, and `rota top` shows it live."""
+"""The commands that show the whole system: `rota status` once, `rota top` live, and `rota load` for the next day."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli import common
 from rota.cli.common import command, need_unix
-from rota.cli.options import OF_RUNS, STORE, given_keywords, text
+from rota.cli.options import OF_JOBS, OF_RUNS, STORE, count, given_keywords, keywords, text
 from rota.cli.render import output
+from rota.cli.render.load import show_load
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 
+if TYPE_CHECKING:
+    from rota.sched.client.client import Client
 
-@command("rota status", "rota status --json", options=STORE)
-def status(store: str | None) -> None:
+
+@command("rota status", "rota status --json")
+def status(client: Client) -> None:
     """Show the status of members, jobs, runs and queues."""
     from rota.cli.render.status import picture  # noqa: PLC0415
 
-    with common.client(store) as client:
-        view = client.status()
+    view = client.status()
     if output.scripted.get():
         output.emit(view.to_json())
     else:
@@ -30,7 +33,11 @@ def status(store: str | None) -> None:
     "rota top",
     "rota top --interval 5s --queue mail",
     "rota top --json",
-    options={**OF_RUNS, "broker": text("A broker to name in the title. The command reads only the store.", "URL")},
+    options={
+        **OF_RUNS,
+        **STORE,
+        "broker": text("A broker to name in the title. The command reads only the store.", "URL"),
+    },
 )
 def top(
     interval: Annotated[str, typer.Option(metavar="D", help="Time between two updates, at least 0.1s.")] = "1s",
@@ -55,3 +62,25 @@ def top(
         raise UsageError(f"--json together with --{min(which)}: the status has no filters, so use `rota runs --json`")
     else:
         follow(url, pause)
+
+
+@command(
+    "rota load",
+    "rota load --queue mail --jitter 10m --json",
+    options={**OF_JOBS, "limit": count("The most schedules to read, the next due first. Default: all.")},
+)
+def load(
+    client: Client,
+    limit: int | None,
+    jitter: Annotated[
+        str, typer.Option(metavar="D", help="Also show the load if all schedules had this jitter.")
+    ] = "5m",
+    **which: Any,
+) -> None:
+    """Show the load of all schedules in the next 24 hours.
+
+    This counts the fires in each minute, finds the schedules that cause spikes, and shows how jitter would spread them.
+    """
+    spread = seconds(jitter, "--jitter")
+    found = [dict(row) for row in client.schedules(limit=limit and limit + 1, **keywords(which))]
+    show_load(found[:limit], spread, cut=limit is not None and len(found) > limit)

@@ -1,4 +1,4 @@
-"""The checks of `rota doctor`: the store, members, clocks, time zones, and the broker.
+"""The checks of `rota doctor` for RabbitMQ.
 
 Doctor changes nothing, except that it declares missing exchanges, queues and bindings like every member. It reads a few messages,
 which return to their places in the queues.
@@ -6,109 +6,34 @@ which return to their places in the queues.
 
 from __future__ import annotations
 
-import asyncio
-import time
 from collections import Counter
-from contextlib import closing, suppress
-from datetime import UTC, datetime
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from rota.cli.commands import doctor_hosts
-from rota.sched.base.durations import count_text, duration_text
+from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Refused, RotaError, Unreachable, UsageError
-from rota.sched.base.ids import NAME
 from rota.sched.base.urls import parse_broker
-from rota.sched.base.version import __version__
 from rota.sched.broker import parked
 from rota.sched.broker.rabbitmq import Publisher
-from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone, Got
+from rota.sched.broker.rabbitmq.channel import ChannelGone, Got
 from rota.sched.broker.rabbitmq.declare import LIMIT_REMEDY, at_queue_limit
+from rota.sched.broker.rabbitmq.owner import take_over
 from rota.sched.broker.rabbitmq.policies import dropping_policies
 from rota.sched.broker.rabbitmq.probe import leads_somewhere, probe, supported
 from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, OWN, PARKED, work_queue
 from rota.sched.broker.work import decode
-from rota.sched.member.heartbeat import clock_offset
-from rota.sched.store import open_store
-from rota.sched.store.status import DEGRADED
 from rota.sched.store.views import Check
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Iterator
 
     from rota.sched.member.settings import Settings
-    from rota.sched.store.status import StatusView
 
 PEEKED = 20
 """The number of messages to read from each queue, to learn dispatch numbers or the reasons of parked messages."""
 
 
-def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = False) -> list[Check]:
-    """Runs all checks for which the servers can be reached.
-
-    fix_fence: raise the store's sequence above all known dispatch numbers and fences.
-    take_broker: transfer the broker's vhost to this store.
-    """
-    store = open_store(settings.store)
-    identity, queues, members = None, [], []
-    zones = doctor_hosts.zones([], datetime.now(UTC).year)
-    with closing(store.link("doctor")) as link:
-        try:
-            identity = link.run(store.identity())
-            before = time.time()  # after the link has connected, because that takes a while
-            status = link.run(store.status())
-        except RotaError:
-            pass  # the store's own checkup below reports the reason
-        else:
-            queues = [row["name"] for row in status.queues]
-            now = datetime.fromisoformat(status.now)
-            offset = clock_offset(now.timestamp(), before, time.time())
-            zones = doctor_hosts.zones(status.members, now.year)
-            members = [doctor_hosts.clocks(status.members, offset), *_members(status)]
-        broker, highest = asyncio.run(_broker(settings, identity, filter(NAME.fullmatch, queues), take=take_broker))
-        try:
-            own = link.run(store.checkup(highest, renumber=fix_fence))
-        except RotaError as error:
-            own = [Check("store", "failed", str(error), "see the message")]
-    return [zones, *own, *members, *broker]
-
-
-def _members(status: StatusView) -> Iterator[Check]:
-    """Checks versions, silent members, paused queues and jobs, overdue schedules, and the problems that members report."""
-    versions = {m["version"] for m in status.members}
-    kinds = [m["kind"] for m in status.members if m["state"] == "live"]
-    running = ", ".join(count_text(kinds.count(kind), kind) for kind in ("scheduler", "worker"))
-    text = f"{running}, version {', '.join(sorted(versions)) or '-'}"
-    remedy = f"this is version {__version__}: finish the rolling update, or update the members that were left out"
-    yield Check("members", "ok" if versions <= {__version__} else "warning", text, remedy)
-    for m in status.members:
-        if m["state"] == "silent":
-            text = f"{m['kind']} {m['id']} on {m['host']} (pid {m['pid']}) sent its last heartbeat {duration_text(round(m['beat_s']))} ago"
-            yield Check(
-                "silent", "warning", text, "check whether its process is running, and start another if it is not"
-            )
-    for queue in status.queues:
-        if queue["paused"]:
-            why = f": {queue['paused_reason']}" if queue["paused_reason"] else ""
-            text = f"queue {queue['name']} is paused by {queue['paused_by']} since {queue['paused_at']}{why}"
-            yield Check("paused", "warning", text, f"`rota resume --queue {queue['name']}` ends the pause")
-        if not NAME.fullmatch(queue["name"]):
-            text = f"the name of queue {queue['name']!r:.100} is invalid, so its jobs do not run"
-            yield Check("queues", "failed", text, "move its jobs to another queue, and delete its row in rota.queue")
-    if status.jobs["paused"]:
-        text = count_text(status.jobs["paused"], "job is paused", "jobs are paused")
-        yield Check("paused jobs", "warning", text, "`rota jobs --state paused` lists them with the reasons")
-    if status.overdue:
-        names = ", ".join(each["name"] or each["job_id"] for each in status.overdue[:5])
-        text = f"{count_text(len(status.overdue), 'schedule is', 'schedules are')} overdue: {names}"
-        yield Check(
-            "overdue", "warning", f"{text}{', ...' if len(status.overdue) > 5 else ''}", "`rota explain NAME` says why"
-        )
-    for problem in status.degraded:
-        if problem not in {"parked", "history_late", "handler_clash"}:  # other checks report these in detail
-            yield Check(problem, "failed", *DEGRADED.get(problem, ("a member reports this problem", "see its log")))
-
-
-async def _broker(
+async def check_broker(
     settings: Settings, store: str | None, names: Iterable[str], *, take: bool
 ) -> tuple[list[Check], int]:
     """Checks the broker. Also returns the highest dispatch number among the first messages of the work queues."""
@@ -121,9 +46,9 @@ async def _broker(
     try:
         await publisher.start(10, store=None if take else store)
         if take and store:
-            await publisher.take_over(store)
+            await take_over(publisher.wire, publisher.address, store)
         for queue in queues:
-            async for got in _first(publisher, work_queue(queue)):
+            for got in await _first(publisher, work_queue(queue)):
                 with suppress(UsageError):
                     highest = max(highest, *(work.dispatch for work in decode(got.body)))
         async for check in _until_alarm(publisher, _broker_checks(publisher, queues)):
@@ -205,7 +130,7 @@ async def _queue_checks(publisher: Publisher, queues: list[str]) -> AsyncIterato
 async def _parked(publisher: Publisher, messages: int) -> str:
     """Describes the parked messages: their number, and the reasons of the first ones."""
     reasons: Counter[str] = Counter()
-    async for got in _first(publisher, PARKED):
+    for got in await _first(publisher, PARKED):
         reasons[parked.traced(got.exchange, got.routing_key, got.properties.headers)[1]] += 1
     first = f"of the first {reasons.total()}: " if reasons.total() < messages else ""
     return f"{count_text(messages, 'message is', 'messages are')} parked: {first}" + "; ".join(
@@ -213,19 +138,11 @@ async def _parked(publisher: Publisher, messages: int) -> str:
     )
 
 
-async def _first(publisher: Publisher, queue: str) -> AsyncIterator[Got]:
-    """Yields the first messages of a queue. They return to the queue when their channel closes."""
-    calls = await Calls.open(publisher.wire)
+async def _first(publisher: Publisher, queue: str) -> list[Got]:
     try:
-        for _ in range(PEEKED):
-            got = await calls.get(queue)
-            if got is None:
-                break
-            yield got
-    except ChannelGone:
-        pass
-    finally:
-        calls.shut()
+        return [got async for got, _ in publisher.first(queue, PEEKED)]
+    except ChannelGone:  # the queue does not exist
+        return []
 
 
 def _policies(url: str) -> Iterator[Check]:

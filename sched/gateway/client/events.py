@@ -1,4 +1,4 @@
-"""The events that `BrokerClient` follows: the other side of `events.py`."""
+"""The events that `BrokerClient` follows: the other side of `gateway/events.py`."""
 
 from __future__ import annotations
 
@@ -7,14 +7,13 @@ import json
 import logging
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
-from rota.sched.base.ids import check_name
 from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing
-from rota.sched.broker.topology import EVENTS, OWN, event_queue
+from rota.sched.broker.topology import EVENTS, OWN, event_keys, event_queue
 from rota.sched.gateway import schemas
 from rota.sched.member.lifecycle import Backoff
 
@@ -47,28 +46,19 @@ class Event:
     data: dict[str, Any]
 
 
-class Selection(NamedTuple):
-    """The events that a reader wants."""
+@dataclass(frozen=True, slots=True)
+class EventFilter:
+    """The events that a reader wants. Raises UsageError for an unknown type."""
 
     types: Sequence[str]
     queue: str | None
     handler: str | None
 
-    @classmethod
-    def of(cls, types: Sequence[str], queue: str | None, handler: str | None) -> Selection:
-        """Raises UsageError for a filter that no event can match."""
+    def __post_init__(self) -> None:
         known = schemas.schema("event")["properties"]["type"]["enum"]
-        for each in types:
+        for each in self.types:
             if each not in known:
                 raise UsageError(f"event {quoted(each)}: use one of {', '.join(known)}")
-        for what, name in (("queue", queue), ("handler", handler)):
-            if name is not None:
-                check_name(name, what)
-        return cls(types, queue, handler)
-
-    def keys(self) -> list[str]:
-        """The keys of the bindings."""
-        return [f"{each}.{self.queue or '*'}.{self.handler or '#'}" for each in self.types or ["*.*"]]
 
     def has(self, event: Event) -> bool:
         """A durable queue can have other bindings too, from an operator or from earlier filters."""
@@ -82,9 +72,10 @@ class Selection(NamedTuple):
 class Events:
     """A subscription to events, for one task. It has a connection of its own, so a slow reader delays no answer."""
 
-    def __init__(self, address: BrokerAddress, selection: Selection, name: str | None, timeout: float) -> None:
+    def __init__(self, address: BrokerAddress, selection: EventFilter, name: str | None, timeout: float) -> None:
         self._address = address
         self._selection = selection
+        self._keys = event_keys(selection.types, selection.queue, selection.handler)
         self._queue = _queue(name)
         self._timeout = timeout
         self._backoff = Backoff(0.05, 5.0)
@@ -168,7 +159,7 @@ class Events:
         return dialer
 
     async def _subscribe(self, session: Session) -> None:
-        await session.subscribe(self._queue, EVENTS, self._selection.keys())
+        await session.subscribe(self._queue, EVENTS, self._keys)
 
     async def _session(self, dialer: Dialer) -> Session:
         try:

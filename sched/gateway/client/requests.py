@@ -1,4 +1,4 @@
-"""Writes the commands of `BrokerClient` and reads their answers: the other side of `commands.py`. Pure."""
+"""Writes the commands of `BrokerClient` and reads their answers: the other side of `gateway/commands.py`. Pure."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rota.sched.base.durations import rough_text
+from rota.cli.render.output import duration
 from rota.sched.model.trends import failed_share
 
 if TYPE_CHECKING:
@@ -26,19 +26,11 @@ def failed_text(period: HandlerPeriod) -> str:
     return "<0.1%" if 0 < share < 0.1 else f"{round(share, 1):g}%"
 
 
-def time_text(seconds: float | None) -> str:
-    """A duration, or a dash if there is none."""
-    return "-" if seconds is None else rough_text(seconds)
-
-
 def changes_text(row: HandlerFigures) -> str:
     """Says how the last hour differs from the rest of the day."""
-    before, earlier = (
-        row["before"],
-        f"median {time_text(row['before']['p50_s'])}, p95 {time_text(row['before']['p95_s'])}",
-    )
+    before = row["before"]
     words = {
         "failing": f"fails more (before: {failed_text(before)})" if before["attempts"] else "fails",
-        "slower": f"slower (before: {earlier})",
+        "slower": f"slower (before: median {duration(before['p50_s'])}, p95 {duration(before['p95_s'])})",
     }
     return ", ".join(words[each] for each in row["changes"])

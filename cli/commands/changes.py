@@ -7,13 +7,14 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 import typer
-from rota.cli import common
 from rota.cli.common import command
-from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, STORE, count, flag, keywords, several, text
+from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, keywords, several, text
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.model.edits import PauseResult
+from rota.sched.model.limits.held import is_paused, is_untouched
+from rota.sched.model.names import find_handler
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client
     from rota.sched.model.edits import Cancelled
 
-IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON, **STORE}
-HOLD = {
+IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON}
+PAUSE = {
     **IDS,
     "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
@@ -67,31 +68,28 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         **DRY_RUN,
     },
 )
-def cancel(ids: list[str] | None, store: str | None, **which: Any) -> None:
+def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     """Cancel jobs or single runs.
 
     Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that have not started end at once.
     Running runs continue unless you give --running.
     """
     which = keywords(which)
-    with common.client(store) as client:
-        if not ids:
-            _cancel_matches(client, which)
-            return
+    if not ids:
+        _cancel_matches(client, which)
+        return
 
-        def one(target: str) -> tuple[dict[str, Any], str]:
-            done = client.cancel(target, **which)
-            if done.nothing:
-                left = "it is running: give --running" if done.running else "it has already ended: see `rota show`"
-                raise Refused(f"{target}: nothing to cancel, {left}")
-            if which["dry_run"]:
-                return {
-                    **done.to_json(),
-                    "dry_run": True,
-                }, f"{', '.join(_cancelled(done))} (dry run: nothing has changed)"
-            return done.to_json(), ", ".join(_cancelled(done))
+    def one(target: str) -> tuple[dict[str, Any], str]:
+        done = client.cancel(target, **which)
+        if done.nothing:
+            left = "it is running: give --running" if done.running else "it has already ended: see `rota show`"
+            raise Refused(f"{target}: nothing to cancel, {left}")
+        row, words = done.to_json(), ", ".join(_cancelled(done))
+        return (
+            (row | {"dry_run": True}, f"{words} (dry run: nothing has changed)") if which["dry_run"] else (row, words)
+        )
 
-        _each(ids, one)
+    _each(ids, one)
 
 
 def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
@@ -133,53 +131,50 @@ def _cancelled(done: Cancelled) -> Iterator[str]:
 @command(
     "rota pause nightly-refresh --reason 'wrong customer'",
     "rota pause --queue mail --reason 'SMTP is down'",
-    options=HOLD,
+    options=PAUSE,
 )
-def pause(**which: Any) -> None:
+def pause(client: Client, **which: Any) -> None:
     """Pause jobs or a queue.
 
     Nothing new starts until you resume them. That includes runs that a limit holds. Runs that RabbitMQ already has continue.
     """
-    _hold("pause", **which)
+    _pause_or_resume("pause", client, **which)
 
 
-@command("rota resume nightly-refresh", "rota resume --queue mail", options=HOLD)
-def resume(**which: Any) -> None:
+@command("rota resume nightly-refresh", "rota resume --queue mail", options=PAUSE)
+def resume(client: Client, **which: Any) -> None:
     """Resume jobs or a queue.
 
     The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once start now.
     """
-    _hold("resume", **which)
+    _pause_or_resume("resume", client, **which)
 
 
-def _hold(
-    verb: str, ids: list[str] | None, queue: str | None, store: str | None, reason: str | None, **which: str | None
+def _pause_or_resume(
+    verb: str, client: Client, ids: list[str] | None, queue: str | None, reason: str | None, **which: str | None
 ) -> None:
     filters = {name: value for name, value in which.items() if value is not None}
     if sum(bool(each) for each in (ids, queue, filters)) != 1:
         raise UsageError("give ids, or --queue, or --handler or --tenant")
-    with common.client(store) as client:
-        pausing = verb == "pause"
-        job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
-        if queue is not None:
-            _each([f"queue {queue}"], lambda _: _held(whole(queue, reason=reason)))
-            return
+    pausing = verb == "pause"
+    job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
+    if queue is not None:
+        _each([f"queue {queue}"], lambda _: _pause_result(whole(queue, reason=reason)))
+        return
 
-        def one(target: str) -> tuple[dict[str, Any], str]:
-            try:
-                return _held(job(target, reason=reason))
-            except NotFound:
-                if ids:
-                    raise
-                return asdict(PauseResult(target, paused=False, changed=False)), "has started or ended meanwhile"
+    def one(target: str) -> tuple[dict[str, Any], str]:
+        try:
+            return _pause_result(job(target, reason=reason))
+        except NotFound:
+            if ids:
+                raise
+            return asdict(PauseResult(target, paused=False, changed=False)), "has started or ended meanwhile"
 
-        _each(ids or _jobs_of(client, filters, verb), one)
+    _each(ids or _jobs_of(client, filters, verb), one)
 
 
 def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
     """Yields the ids of the selected jobs that can be paused or resumed. Held runs come last, so a claim hides no job."""
-    from rota.sched.model.limits.held import is_paused, is_untouched  # noqa: PLC0415
-
     if "handler" in which:
         _check_handler(client, which["handler"])
     seen: set[str] = set()
@@ -201,8 +196,6 @@ def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
 
 def _check_handler(client: Client, handler: str) -> None:
     """Raises Refused if several apps have the handler, and NotFound if it has no jobs and no worker has ever announced it."""
-    from rota.sched.model.names import find_handler  # noqa: PLC0415
-
     try:
         find_handler(handler, client.run(client.store.handlers()))
     except NotFound:
@@ -210,7 +203,7 @@ def _check_handler(client: Client, handler: str) -> None:
             raise
 
 
-def _held(done: PauseResult) -> tuple[dict[str, Any], str]:
+def _pause_result(done: PauseResult) -> tuple[dict[str, Any], str]:
     text = "paused" if done.paused else "resumed" if done.changed else "was not paused"
     if done.paused and not done.changed:
         text = f"was already {output.paused_text(done.by, done.at, done.reason)}"
@@ -218,42 +211,40 @@ def _held(done: PauseResult) -> tuple[dict[str, Any], str]:
 
 
 @command("rota trigger nightly-refresh --reason 'requested by phone'", options=IDS)
-def trigger(ids: list[str] | None, store: str | None, reason: str | None) -> None:
+def trigger(ids: list[str] | None, client: Client, reason: str | None) -> None:
     """Start an extra run of schedules now.
 
     This also works while a schedule is paused. The schedules themselves do not change.
     """
     if not ids:
         raise UsageError("give the ids or names of schedules")
-    with common.client(store) as client:
 
-        def one(target: str) -> tuple[dict[str, Any], str]:
-            done = client.trigger(target, reason=reason)
-            paused = ", although it is paused" if done.paused else ""
-            return {"run": str(done.key), "paused": done.paused}, f"runs now{paused}, as {output.run_id(*done.key)}"
+    def one(target: str) -> tuple[dict[str, Any], str]:
+        done = client.trigger(target, reason=reason)
+        paused = ", although it is paused" if done.paused else ""
+        return {"run": str(done.key), "paused": done.paused}, f"runs now{paused}, as {output.run_id(*done.key)}"
 
-        _each(ids, one)
+    _each(ids, one)
 
 
 @command(
     "rota retry invoice-7",
     "rota retry 0199c1d2-7b31-7c0e@2026-11-30T02:00:00.000000Z",
-    options={"runs": several("RUN", "Runs as JOB@TIME. A job stands for all its retrying runs."), **STORE},
+    options={"runs": several("RUN", "Runs as JOB@TIME. A job stands for all its retrying runs.")},
 )
-def retry(runs: list[str] | None, store: str | None) -> None:
+def retry(runs: list[str] | None, client: Client) -> None:
     """Start retrying or snoozed runs now.
 
     They spend no extra attempt. They still wait for their limits, and for their queue if that is paused.
     """
     if not runs:
         raise UsageError("give runs or their jobs: `rota runs --state retrying` lists them")
-    with common.client(store) as client:
-        paused = {queue["name"] for queue in client.status().queues if queue["paused"]}
+    paused = {queue["name"] for queue in client.status().queues if queue["paused"]}
 
-        def one(target: str) -> tuple[dict[str, Any], str]:
-            keys = client.retry(target)
-            closed = sorted(paused & {run["queue"] for run in client.get(target).runs}) if paused else []
-            text = f"{count_text(len(keys), 'run is', 'runs are')} due now"
-            return {"runs": list(map(str, keys))}, f"{text}, but queue {closed[0]} is paused" if closed else text
+    def one(target: str) -> tuple[dict[str, Any], str]:
+        keys = client.retry(target)
+        closed = sorted(paused & {run["queue"] for run in client.get(target).runs}) if paused else []
+        text = f"{count_text(len(keys), 'run is', 'runs are')} due now"
+        return {"runs": list(map(str, keys))}, f"{text}, but queue {closed[0]} is paused" if closed else text
 
-        _each(runs, one)
+    _each(runs, one)

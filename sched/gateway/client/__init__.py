@@ -14,8 +14,8 @@ from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Session
 from rota.sched.broker.topology import COMMAND_QUEUE, SUBMIT
-from rota.sched.gateway import client_requests
-from rota.sched.gateway.client_events import Events, Selection
+from rota.sched.gateway.client import requests
+from rota.sched.gateway.client.events import EventFilter, Events
 from rota.sched.member.lifecycle import Backoff
 from rota.sched.member.settings import Settings
 from rota.sched.model.edits import Cancelled
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from typing import Self, Unpack
 
     from rota.sched.base.urls import BrokerAddress
-    from rota.sched.gateway.client_requests import Request
+    from rota.sched.gateway.client.requests import Request
     from rota.sched.model.job import Call
     from rota.sched.model.policy import Duration
     from rota.sched.model.request import Options
@@ -113,13 +113,13 @@ class BrokerClient:
             Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be stored, now or later. The
                 message says how to submit it again safely.
         """
-        request = client_requests.submit(call, when, options)
+        request = requests.submit(call, when, options)
         answer = None
         while answer is None:
             try:
                 answer = await self._send(request)
             except Refused as refusal:
-                client_requests.use_full_names(request, refusal)
+                requests.use_full_names(request, refusal)
         # Without a key or a name, a duplicate can only be an earlier copy of this request.
         duplicate = answer["duplicate"] and bool(request.body.keys() & {"key", "name"})
         return JobRef(answer["job_id"], duplicate, answer.get("cancelled")).typed(call.returns)
@@ -143,7 +143,7 @@ class BrokerClient:
             Refused: the user lacks a permission in RabbitMQ.
             Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the job may be cancelled, now or later.
         """
-        answer = await self._send(client_requests.cancel(target, reason, running=running, members=members))
+        answer = await self._send(requests.cancel(target, reason, running=running, members=members))
         return Cancelled(answer["job"], answer["runs"], answer["asked"], answer["running"])
 
     def events(
@@ -168,9 +168,9 @@ class BrokerClient:
             Refused: the user lacks a permission in RabbitMQ.
             Unreachable: the subscription could not begin.
         """
-        events = Events(self._address, Selection.of(types, queue, handler), name, self._timeout)
-        self._subscriptions.add(events)
-        return events
+        followed = Events(self._address, EventFilter(types, queue, handler), name, self._timeout)
+        self._subscriptions.add(followed)
+        return followed
 
     def _own_dialer(self) -> Dialer:
         """The dialer of this process and event loop."""
@@ -198,7 +198,7 @@ class BrokerClient:
         )
         answer = await _Errand(self._address, request).run(self._own_dialer(), command, self._timeout)
         self._backoff.reset()
-        return client_requests.accepted(answer)
+        return requests.accepted(answer)
 
 
 class _Errand:
@@ -247,9 +247,8 @@ class _Errand:
                 f"the exchange {exchange} is missing or not bound in {address.place}. Check the vhost and the namespace, or start "
                 "a scheduler, which creates it"
             )
-        if isinstance(
-            answer, Publish
-        ):  # RabbitMQ does not say why, and a queue that has failed may still have the message
+        if isinstance(answer, Publish):
+            # RabbitMQ does not say why, and a queue that has failed may still have the message.
             queue = self._names.outward(COMMAND_QUEUE)
             raise Unreachable(f"RabbitMQ has rejected the command, because the queue {queue} is full or has failed")
         return answer

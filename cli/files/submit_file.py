@@ -33,7 +33,7 @@ from rota.sched.model.request import request_hash
 from rota.sched.store.common.submit import BATCH, submit_jobs
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping
 
     from rota.sched.client.client import Client
     from rota.sched.model.job import JobRef, NewJob
@@ -71,100 +71,76 @@ class Counts:
 
 
 def submit_file(
-    client: Client,
-    shared: Mapping[str, Any],
-    batch_name: str | None,
-    *,
-    file: str,
-    encoding: str | None,
-    separator: str | None,
-    decimal: str | None,
-    dates: str | None,
-    ignore: Sequence[str] | None,
-    dry_run: bool,
+    client: Client, shared: Mapping[str, Any], batch_name: str | None, file: str, *, dry_run: bool, **reading: Any
 ) -> None:
     """Submits the jobs of a file. `shared` has the command's options for all jobs, and `batch_name` is its --key."""
-    cells = Cells(decimal, dates)
-    maker = RowJobs(client.run(client.store.handlers()), shared, cells)
-    rows = Rows(file, maker.names(), encoding, separator, ignore or ())
-    problems = _Problems(rows.name)
+    source = _Source(client, file, shared, "write `rota submit HANDLER --file`", **reading)
     with closing(_Spool(batch_name)) as spool:
-        _check_rows(rows, cells, problems, lambda row: spool.add(row.number, *maker.job(row.values)))
+        source.check(lambda row: spool.add(row.number, *source.jobs.job(row.values)))
         if spool.twin:
-            output.complain(
-                f"{rows.name}: {spool.twins:,} of the rows repeat an earlier row, and each is a job: {spool.twin}"
-            )
-        _check_keys(client, spool, problems)
+            twins = f"{spool.twins:,} of the rows repeat an earlier row"
+            output.complain(f"{source.name}: {twins}, and each is a job: {spool.twin}")
+        _check_keys(client, spool, source)
         counts = _store(client, spool, dry_run=dry_run)
     _report(counts, dry_run=dry_run)
 
 
-def read_members(
-    client: Client,
-    file: str,
-    handler: str | None,
-    *,
-    encoding: str | None,
-    separator: str | None,
-    decimal: str | None,
-    dates: str | None,
-    ignore: Sequence[str] | None,
-) -> list[Submission]:
+def read_members(client: Client, file: str, handler: str | None, **reading: Any) -> list[Submission]:
     """Returns the jobs of a file as members. They need no keys, because one transaction stores them with the job that needs them."""
-    cells, members = Cells(decimal, dates), list["Submission"]()
-    maker = RowJobs(client.run(client.store.handlers()), {"handler": handler}, cells, "give --needs-handler")
-    rows = Rows(file, maker.names(), encoding, separator, ignore or ())
+    source = _Source(client, file, {"handler": handler}, "give --needs-handler", **reading)
+    members: list[Submission] = []
 
     def add(row: Row) -> None:
         check_size(len(members) + 1)
-        members.append(maker.member(row.values))
+        members.append(source.jobs.member(row.values))
 
-    _check_rows(rows, cells, _Problems(rows.name), add)
+    source.check(add)
     return members
 
 
-def _check_rows(rows: Rows, cells: Cells, problems: _Problems, add: Callable[[Row], None]) -> None:
-    """Passes each readable row to `add`. Raises UsageError if a row is bad, or if there is none."""
-    progress, empty = _Progress(), True
-    for row in rows:
-        cells.separator, empty = rows.separator, False
-        try:
+class _Source:
+    """A file of jobs. It prints its bad rows. The arguments are those of `RowJobs`, and the options for reading the file."""
+
+    def __init__(self, client: Client, file: str, shared: Mapping[str, Any], how: str, **reading: Any) -> None:
+        self._cells = Cells(reading.pop("decimal"), reading.pop("dates"))
+        self.jobs = RowJobs(client.run(client.store.handlers()), shared, self._cells, how)
+        self._rows = Rows(file, self.jobs.names(), **reading)
+        self.name = self._rows.name
+        self._problems = 0
+
+    def check(self, add: Callable[[Row], None]) -> None:
+        """Passes each readable row to `add`. Raises UsageError if a row is bad, or if there is none."""
+        progress, empty = _Progress(), True
+        for row in self._rows:
+            self._cells.separator, empty = self._rows.separator, False
             if row.problem:
-                problems.add(row.number, row.problem)
+                self.reject(row.number, row.problem)
             else:
-                add(row)
-        except RotaError as error:
-            problems.add(row.number, str(error), last=isinstance(error, ColumnError))
-        if row.number % BATCH == 0:
-            progress.show(f"checked {row.number:,} rows")
-    problems.refuse()
-    if empty:
-        raise UsageError(f"{rows.name} has no jobs: give a header and a row for each job, or JSON Lines")
+                try:
+                    add(row)
+                except RotaError as error:
+                    self.reject(row.number, str(error), last=isinstance(error, ColumnError))
+            if row.number % BATCH == 0:
+                progress.show(f"checked {row.number:,} rows")
+        self.refuse()
+        if empty:
+            raise UsageError(f"{self.name} has no jobs: give a header and a row for each job, or JSON Lines")
 
-
-class _Problems:
-    """Prints bad rows."""
-
-    def __init__(self, file: str) -> None:
-        self._file = file
-        self._count = 0
-
-    def add(self, number: int, problem: str, *, last: bool = False) -> None:
-        output.complain(f"{self._file}, row {number}: {problem}")
-        self._count += 1
-        if last or self._count == MOST_PROBLEMS:
+    def reject(self, number: int, problem: str, *, last: bool = False) -> None:
+        output.complain(f"{self.name}, row {number}: {problem}")
+        self._problems += 1
+        if last or self._problems == MOST_PROBLEMS:
             raise UsageError(f"nothing was stored, and the check stopped at row {number}: correct it and try again")
 
     def refuse(self) -> None:
-        if self._count:
-            raise UsageError(f"nothing was stored: correct {'this row' if self._count == 1 else 'these rows'}")
+        if self._problems:
+            raise UsageError(f"nothing was stored: correct {'this row' if self._problems == 1 else 'these rows'}")
 
 
 class _Progress:
     """Prints the first line to stderr, and then one every few seconds."""
 
-    def __init__(self) -> None:
-        self._next = 0.0
+    _next = 0.0
 
     def show(self, line: str) -> None:
         if time.monotonic() >= self._next:
@@ -243,17 +219,17 @@ def _digest(*parts: object) -> bytes:
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).digest()[:16]
 
 
-def _check_keys(client: Client, spool: _Spool, problems: _Problems) -> None:
+def _check_keys(client: Client, spool: _Spool, source: _Source) -> None:
     """Finds the rows whose own key or name belongs to another job, in transactions that roll back."""
     progress = _Progress()
     for batch in spool.batches():
         if own := [(number, job) for number, job in batch if not (job.key or "").startswith(_DERIVED)]:
             for (number, _), answer in zip(own, _submit(client, own, dry=True), strict=True):
                 if isinstance(answer, Refused):
-                    problems.add(number, str(answer))
+                    source.reject(number, str(answer))
             if spool.rows > BATCH:
                 progress.show(f"checked the keys up to row {own[-1][0]:,}")
-    problems.refuse()
+    source.refuse()
 
 
 def _store(client: Client, spool: _Spool, *, dry_run: bool) -> Counts:

@@ -1,0 +1,136 @@
+"""`rota import crontab` turns each line of a crontab into a named schedule for the handler `rota_command`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rota.cli import common
+from rota.cli.common import add_group, command
+from rota.cli.files import text_files
+from rota.cli.options import ENCODING, STORE, flag, text
+from rota.cli.render import output
+from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.ids import check_name
+from rota.sched.model.job import Call
+from rota.sched.model.names import find_handler
+from rota.sched.timing.advice import advice
+from rota.sched.timing.zones import zone
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.cli.files.crontab import Entry
+    from rota.sched.client.client import Client
+    from rota.sched.model.names import HandlerRow
+
+
+@command(
+    "crontab -l | rota import crontab - --tz Europe/Paris --dry-run",
+    "rota import crontab /etc/cron.d/backup --system",
+    options={
+        "handler": text("Write APP.rota_command if several apps have this handler.", "HANDLER"),
+        "queue": text("The queue. Default: the handler's.", "QUEUE"),
+        "tz": text("IANA time zone of lines without CRON_TZ. Default: UTC.", "ZONE"),
+        **ENCODING,
+        "system": flag("--system", "Expect a user column, as in /etc/crontab and /etc/cron.d."),
+        "dry_run": flag("--dry-run", "Change nothing, and print the result for each line."),
+        **STORE,
+    },
+    group=add_group("import", "Import schedules from other programs."),
+)
+def crontab(
+    file: Annotated[str, typer.Argument(metavar="FILE", help="The crontab. - is stdin.")],
+    handler: str | None,
+    queue: str | None,
+    store: str | None,
+    tz: str | None,
+    encoding: str | None,
+    prefix: Annotated[str, typer.Option(metavar="NAME", help="Prefix of the schedules' names.")] = "crontab",
+    *,
+    system: bool,
+    dry_run: bool,
+) -> None:
+    """Create a schedule for each line of a crontab.
+
+    The commands run in workers whose app has the handler `rota_command`. Like under cron, they are not retried.
+
+    Rota rejects lines that it cannot import, prints the reasons, and exits with code 1. You can import the same file again: only
+    new lines are added. Cancel the schedules of lines that you have changed or removed.
+    """
+    from rota.cli.files.crontab import Remark, read_crontab  # noqa: PLC0415 - keeps `rota --help` fast
+
+    lines = "\n".join(text_files.lines(file, encoding, strict=False))
+    check_name(prefix, "--prefix")
+    zone(tz or "UTC")
+    names: Counter[str] = Counter()
+    commands: dict[str, Entry] = {}
+    rejected = False
+    with nullcontext() if dry_run else common.client(store) as client:
+        target = _handler(client, handler or "rota_command") if client else None
+        for each in read_crontab(lines, tz=tz, system=system, encoding=encoding):
+            if isinstance(each, Remark):
+                row = {"line": each.line, "error" if each.refused else "note": each.why, "text": each.text}
+            else:
+                name = f"{prefix}-{each.digest()}"
+                names[name] += 1  # a line that occurs twice makes two schedules
+                name = f"{name}-{names[name]}" if names[name] > 1 else name
+                commands[name] = each
+                row = _import(client, target, queue, each, name)
+            _print(row)
+            rejected |= "error" in row
+        if client and target:
+            _name_leftovers(client, target, prefix, commands)
+    if rejected:
+        raise typer.Exit(1)
+    if not names:
+        output.complain("the crontab has no line with a schedule")
+
+
+def _name_leftovers(client: Client, handler: HandlerRow, prefix: str, imported: Mapping[str, Entry]) -> None:
+    """Names the schedules from other imports that run the command of a line. Any change of a line, its zone or a variable leaves one."""
+    lines = {entry.command: entry.line for entry in imported.values()}
+    for row in client.schedules(handler=handler.name):
+        name, line = row["name"] or "", lines.get(str(row["args"].get("command")))
+        if line and name.startswith(f"{prefix}-") and name not in imported:
+            output.complain(
+                f"line {line}: schedule {name} from another import runs this command, too. If this line replaces it: rota cancel {name}"
+            )
+
+
+def _handler(client: Client, name: str) -> HandlerRow:
+    try:
+        return find_handler(name, client.run(client.store.handlers()))
+    except NotFound as error:
+        remedy = "to add this handler, put app.handler(rota_command) into your app (see rota.commands)"
+        raise NotFound(f"{error}; {remedy}") from None
+
+
+def _import(
+    client: Client | None, handler: HandlerRow | None, queue: str | None, entry: Entry, name: str
+) -> dict[str, Any]:
+    """Submits the schedule of a line, if there is a client. Returns what `--json` reports."""
+    job_id, done = None, "would be imported"
+    if client and handler:
+        call = Call(handler.name, entry.args(), queue or handler.queue)
+        try:
+            ref = client.submit(call, entry.schedule, name=name, queue=queue, retry={"attempts": 1})
+        except (Refused, UsageError) as error:
+            return {"line": entry.line, "error": str(error)}
+        job_id, done = ref.id, "there already" if ref.duplicate else "imported"
+    row: dict[str, Any] = {"line": entry.line, "done": done, "name": name, "job_id": job_id}
+    row |= {"cron": entry.schedule.cron, "tz": entry.schedule.tz, "advice": [*entry.advice, *advice(entry.schedule)]}
+    return row | {"command": entry.command, "user": entry.user}
+
+
+def _print(row: dict[str, Any]) -> None:
+    where = f"line {row['line']}: "
+    if "error" in row:
+        output.report(row, f"{where}rejected: {row['error']}", write=output.complain)
+    elif "note" in row:
+        output.report(row, where + row["note"])
+    else:
+        done = f"{row['done']} as {row['name']}: {row['cron']} {row['tz']}, {row['command']}"
+        output.report(row, *(where + line for line in [done, *row["advice"]]))

@@ -1,0 +1,177 @@
+"""`rota doctor` checks the store, the members, and the clocks and time zone rules of their hosts. `broker.py` checks RabbitMQ."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import closing
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Literal
+
+import typer
+from rota.cli import common
+from rota.cli.common import command
+from rota.cli.options import BROKER, STORE, flag
+from rota.cli.render import output
+from rota.sched.base.durations import count_text, duration_text
+from rota.sched.base.errors import RotaError
+from rota.sched.base.ids import NAME
+from rota.sched.base.version import __version__
+from rota.sched.member.heartbeat import clock_offset
+from rota.sched.store import open_store
+from rota.sched.store.status import DEGRADED, StatusView
+from rota.sched.store.views import Check, Row
+from rota.sched.timing.zones import zone_source
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+    from types import UnionType
+
+    from rota.sched.member.settings import Settings
+
+
+@command(
+    "rota doctor                 # store, broker, topology, clocks, versions, numbers",
+    "rota doctor --json | jq 'select(.state != \"ok\")'",
+    "rota doctor --fix-fence     # after the store was restored from a backup, with all members stopped",
+    "rota doctor --take-broker   # after the database was dropped and created again",
+    options={
+        **STORE,
+        **BROKER,
+        "fix_fence": flag(
+            "--fix-fence", "Continue dispatch numbers and fences above all numbers that were used before."
+        ),
+        "take_broker": flag("--take-broker", "Take over the vhost from a store that no longer exists."),
+    },
+)
+def doctor(*, fix_fence: bool, take_broker: bool, **links: Any) -> None:
+    """Check the store, the broker and all members.
+
+    If a check fails, this prints what to do, and exits with code 1. It changes nothing unless you give --fix-fence or
+    --take-broker. But like every member, it declares missing exchanges and queues.
+    """
+    checks = examine(common.settings("store", **links), fix_fence=fix_fence, take_broker=take_broker)
+    for check in checks:
+        remedy = [f"{'':8} -> {check.remedy}"] if check.remedy else []
+        output.report(check.to_json(), f"{check.state:8} {check.name}: {check.text}", *remedy)
+    raise typer.Exit(any(check.state == "failed" for check in checks))
+
+
+def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = False) -> list[Check]:
+    """Runs all checks for which the servers can be reached.
+
+    fix_fence: raise the store's sequence above all known dispatch numbers and fences.
+    take_broker: transfer the broker's vhost to this store.
+    """
+    from rota.cli.commands.doctor.broker import check_broker  # noqa: PLC0415 - loads the driver
+
+    store = open_store(settings.store)
+    identity, queues, members = None, [], []
+    zone_check = zones([], datetime.now(UTC).year)
+    with closing(store.link("doctor")) as link:
+        try:
+            identity = link.run(store.identity())
+            before = time.time()  # after the link has connected, because that takes a while
+            status = link.run(store.status())
+        except RotaError:
+            pass  # the store's own checkup below reports the reason
+        else:
+            queues = [row["name"] for row in status.queues]
+            now = datetime.fromisoformat(status.now)
+            offset = clock_offset(now.timestamp(), before, time.time())
+            zone_check = zones(status.members, now.year)
+            members = [clocks(status.members, offset), *_members(status)]
+        broker, highest = asyncio.run(
+            check_broker(settings, identity, filter(NAME.fullmatch, queues), take=take_broker)
+        )
+        try:
+            own = link.run(store.checkup(highest, renumber=fix_fence))
+        except RotaError as error:
+            own = [Check("store", "failed", str(error), "see the message")]
+    return [zone_check, *own, *members, *broker]
+
+
+def _members(status: StatusView) -> Iterator[Check]:
+    """Checks versions, silent members, paused queues and jobs, overdue schedules, and the problems that members report."""
+    versions = {m["version"] for m in status.members}
+    kinds = [m["kind"] for m in status.members if m["state"] == "live"]
+    running = ", ".join(count_text(kinds.count(kind), kind) for kind in ("scheduler", "worker"))
+    text = f"{running}, version {', '.join(sorted(versions)) or '-'}"
+    remedy = f"this is version {__version__}: finish the rolling update, or update the members that were left out"
+    yield Check("members", "ok" if versions <= {__version__} else "warning", text, remedy)
+    for m in status.members:
+        if m["state"] == "silent":
+            text = f"{m['kind']} {m['id']} on {m['host']} (pid {m['pid']}) sent its last heartbeat {duration_text(round(m['beat_s']))} ago"
+            yield Check(
+                "silent", "warning", text, "check whether its process is running, and start another if it is not"
+            )
+    for queue in status.queues:
+        if queue["paused"]:
+            why = f": {queue['paused_reason']}" if queue["paused_reason"] else ""
+            text = f"queue {queue['name']} is paused by {queue['paused_by']} since {queue['paused_at']}{why}"
+            yield Check("paused", "warning", text, f"`rota resume --queue {queue['name']}` ends the pause")
+        if not NAME.fullmatch(queue["name"]):
+            text = f"the name of queue {queue['name']!r:.100} is invalid, so its jobs do not run"
+            yield Check("queues", "failed", text, "move its jobs to another queue, and delete its row in rota.queue")
+    if status.jobs["paused"]:
+        text = count_text(status.jobs["paused"], "job is paused", "jobs are paused")
+        yield Check("paused jobs", "warning", text, "`rota jobs --state paused` lists them with the reasons")
+    if status.overdue:
+        names = ", ".join(each["name"] or each["job_id"] for each in status.overdue[:5])
+        text = f"{count_text(len(status.overdue), 'schedule is', 'schedules are')} overdue: {names}"
+        yield Check(
+            "overdue", "warning", f"{text}{', ...' if len(status.overdue) > 5 else ''}", "`rota explain NAME` says why"
+        )
+    for problem in status.degraded:
+        if problem not in {"parked", "history_late", "handler_clash"}:  # other checks report these in detail
+            yield Check(problem, "failed", *DEGRADED.get(problem, ("a member reports this problem", "see its log")))
+
+
+# Hosts.
+
+STALE_YEARS = 2
+"""IANA publishes several releases a year, so one from the year before last has missed changes."""
+CLOCK_SECONDS = 2.0
+"""A clock may differ by this much from the store's."""
+_NAMED = 5
+
+
+def zones(members: Sequence[Row], year: int) -> Check:
+    """Warns of zone rules that are old, or older than those of another host (docs/explanation/time.md)."""
+    source = zone_source()
+    releases = {"this host": source.iana, **_reported(members, "zones", str)}
+    newest = max(releases.values())
+    oldest_year = f"{year - STALE_YEARS + 1:04}"
+    old = [f"{who} has {release}" for who, release in releases.items() if release < max(newest, oldest_year)]
+    text = f"IANA {source.iana}, from the package {source.package} {source.version}"
+    if old:
+        text += f"; rules are older than {max(newest, oldest_year)}, so schedules can fire an hour off: {_some(old)}"
+    remedy = "upgrade the package tzdata in Rota's environment there, and restart the members"
+    return Check("zones", "warning" if old else "ok", text + _unknown(members, "zones"), remedy, releases)
+
+
+def clocks(members: Sequence[Row], own: float) -> Check:
+    """Warns of clocks that differ from the store's. `own` is the difference on this host, in seconds."""
+    offsets = _reported(members, "clock_s", int | float)
+    wrong = [f"{who} by {off:+.3f} s" for who, off in offsets.items() if abs(off) > CLOCK_SECONDS]
+    text = f"this host's clock differs by {own:+.3f} s from the store's, which schedules follow"
+    if wrong:
+        text += f"; clocks of members differ: {_some(wrong)}"
+    remedy = "synchronize the clocks of these hosts, and of the store's, with NTP"
+    state: Literal["ok", "warning"] = "warning" if wrong or abs(own) > CLOCK_SECONDS else "ok"
+    return Check("clock", state, text + _unknown(members, "clock_s"), remedy, {"this host": own, **offsets})
+
+
+def _reported(members: Sequence[Row], figure: str, kind: type | UnionType) -> Row:
+    return {f"{m['kind']} {m['id']} on {m['host']}": m[figure] for m in members if isinstance(m.get(figure), kind)}
+
+
+def _unknown(members: Sequence[Row], figure: str) -> str:
+    """Members that have just started report nothing."""
+    silent = sum(member.get(figure) is None for member in members)
+    return f"; not reported by {count_text(silent, 'member')}" if silent else ""
+
+
+def _some(findings: Sequence[str]) -> str:
+    more = f", and {len(findings) - _NAMED} more" if len(findings) > _NAMED else ""
+    return ", ".join(findings[:_NAMED]) + more

@@ -1,0 +1,254 @@
+"""`rota preview` prints the fires of a schedule, and compares policies for clock changes and outages. It needs no store."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from dataclasses import asdict
+from datetime import UTC, datetime, timedelta
+from difflib import get_close_matches
+from typing import Annotated, Any
+from uuid import UUID
+
+import typer
+from rota.cli.common import command
+from rota.cli.files import text_files
+from rota.cli.options import DEFINITION, ENCODING, flag, given, text
+from rota.cli.render import output
+from rota.sched.base.arguments import quoted
+from rota.sched.base.durations import count_text, rfc3339, seconds
+from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.timing.advice import advice
+from rota.sched.timing.compare import ClockChange, clock_changes, outage
+from rota.sched.timing.schedule import Schedule
+from rota.sched.timing.ticks import Fire, fires, jitter_of
+from rota.sched.timing.zones import instant_in, zone, zone_source
+
+
+@command(
+    "rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris --count 3",
+    "rota preview '30 2 * * *' --tz Europe/Paris --around-dst",
+    "rota preview '*/10 * * * *' --outage 1d --catchup-limit 20",
+    "rota preview --batch crons.jsonl",
+    options={
+        "after": text("Start after this time (RFC 3339, or a date). Default: now.", "T"),
+        "batch": text("Read expressions from a file of JSON lines with expr, tz and after. - is stdin.", "FILE"),
+        **ENCODING,
+        **{name: DEFINITION[name] for name in ("tz", "dst_gap", "dst_overlap", "start", "end", "exclude", "max_runs")},
+        "jitter": text("Also print the due times with this jitter. Needs --job.", "D"),
+        "job": text("The full id of the job for --jitter.", "ID"),
+        "around_dst": flag("--around-dst", "Compare the policies at the next two clock changes of the time zone."),
+        "outage": text("Compare the misfire policies after an outage of this length.", "D"),
+        **{name: DEFINITION[name] for name in ("catchup_window", "catchup_limit", "grace")},
+    },
+)
+def preview(
+    batch: str | None,
+    encoding: str | None,
+    expr: Annotated[str | None, typer.Argument(metavar="EXPR", help="The cron expression.")] = None,
+    count: Annotated[int, typer.Option(metavar="N", min=1, max=1000, help="The number of fires to print.")] = 5,
+    **how: Any,
+) -> None:
+    """Print the next fires of a cron expression.
+
+    The times are local and in UTC, with a note if a clock change affects them. This command needs no store.
+
+    With --batch, options such as --tz and --after apply to each line that does not have a key of that name.
+    """
+    if (expr is None) == (batch is None):
+        raise UsageError("give an expression, or --batch FILE: rota preview '*/15 9-17 * * mon-fri' --tz Europe/Paris")
+    options = {name: value for name, value in given(how).items() if value is not None}
+    if batch is not None:
+        answer_batch(batch, count, encoding, **options)
+    elif encoding is not None:
+        raise UsageError("--encoding belongs to --batch: leave it out")
+    else:
+        show_schedule(count, cron=expr, **options)
+
+
+def show_schedule(
+    count: int,
+    *,
+    after: str | None = None,
+    jitter: str | None = None,
+    job: str | None = None,
+    outage: str | None = None,
+    around_dst: bool = False,
+    **policies: Any,
+) -> None:
+    """Prints the next fires of a schedule, its fires near clock changes, or the effect of an outage."""
+    if (jitter is None) != (job is None):
+        raise UsageError("--jitter and --job belong together, because jitter depends on the job's id: give both")
+    if jitter and not outage:
+        policies["jitter"] = jitter
+    schedule = Schedule(**policies)
+    begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
+    if outage is not None:
+        _show_outage(schedule, begin, seconds(outage, "--outage"))
+    elif around_dst:
+        _show_changes(schedule, begin, count)
+    else:
+        _show_fires(schedule, begin, count, job)
+
+
+def _show_fires(schedule: Schedule, after: datetime, count: int, job: str | None) -> None:
+    """Prints the next fires. For a given job, it also prints when each is due with the job's jitter."""
+    found = fires(schedule, after, count + 1)  # one more, because the next fire limits the jitter of the last
+    dues = [] if job is None else _dues(schedule, job, found)[:count]
+    found = found[:count]
+    value = {
+        "fires": [_second(fire.utc) for fire in found],
+        "local": [fire.local.isoformat() for fire in found],
+        "nominal": [fire.nominal.isoformat() for fire in found],
+        "notes": [fire.note for fire in found],
+        "tz": schedule.tz,
+        "tz_database": asdict(zone_source()),
+        "advice": advice(schedule),
+        **({"due": dues} if dues else {}),
+    }
+    columns = [f"LOCAL ({schedule.tz})", "UTC", *(["DUE (UTC)"] if dues else []), "NOTE"]
+    output.table(columns, ([*_times(fire), *dues[n : n + 1], fire.note] for n, fire in enumerate(found)), "never")
+    output.report(value, *advice(schedule))
+
+
+def _dues(schedule: Schedule, job: str, found: list[Fire]) -> list[str]:
+    try:
+        job_id = str(UUID(job))
+    except ValueError:
+        raise UsageError(f"--job is {job!r}: give the full id of a job, 36 characters") from None
+    following = [*(fire.utc for fire in found[1:]), None]
+    return [rfc3339(f.utc + jitter_of(schedule, job_id, f.utc, n)) for f, n in zip(found, following, strict=True)]
+
+
+def _show_changes(schedule: Schedule, after: datetime, count: int) -> None:
+    """Prints the next two clock changes, and the fires near them under each value of the policy that applies."""
+    changes = clock_changes(schedule, after, count)
+    none = [] if changes else [f"the clock of {schedule.tz} does not change in the next three years"]
+    value = {"tz": schedule.tz, "changes": [_change_as_json(change) for change in changes]}
+    output.report(value, *none, *advice(schedule))
+    for change in changes:
+        there = change.at.astimezone(zone(schedule.tz))
+        before = (there.replace(tzinfo=None) - change.moved).strftime("%H:%M")
+        way = "forward" if change.policy == "dst_gap" else "back"
+        output.say(f"{there:%a %Y-%m-%d}: at {before} the clock goes {way} to {there:%H:%M} ({_second(change.at)})")
+        rows: list[tuple[object, ...]] = []
+        for choice, near in change.fires.items():
+            policy = f"{change.policy}={choice}"
+            rows += [(policy, *_times(fire), fire.note) for fire in near] or [(policy, "none")]
+        output.table(["POLICY", f"LOCAL ({schedule.tz})", "UTC", "NOTE"], rows, "")
+
+
+def _change_as_json(change: ClockChange) -> dict[str, Any]:
+    near = {value: [_second(fire.utc) for fire in found] for value, found in change.fires.items()}
+    moved = int(change.moved.total_seconds())
+    return {"at": _second(change.at), "moved_s": moved, "policy": change.policy, "fires": near}
+
+
+def _show_outage(schedule: Schedule, until: datetime, length: float) -> None:
+    """Prints the ticks that each misfire policy would run or skip after an outage of `length` seconds."""
+    since = until - timedelta(seconds=length)
+    count, plans = outage(schedule, since, until)
+    policies: dict[str, Any] = {}
+    rows = []
+    for misfire, plan in plans.items():
+        runs = [_second(tick) for tick in plan.fire]
+        skipped = [{**asdict(each), "first": _second(each.first), "last": _second(each.last)} for each in plan.skipped]
+        policies[misfire] = {"runs": runs, "skipped": skipped}
+        why = "; ".join(each.text() for each in plan.skipped)
+        rows.append([f"misfire={misfire}", len(runs), runs[0] if runs else None, runs[-1] if runs else None, why])
+    due = "too many ticks to count" if count is None else count_text(count, "tick")
+    value = {"since": _second(since), "until": _second(until), "due": count, "policies": policies}
+    output.report(value, f"{due} in the outage from {value['since']} to {value['until']}")
+    output.table(["POLICY", "RUNS", "FROM (UTC)", "TO (UTC)", "SKIPPED"], rows, "")
+
+
+def _times(fire: Fire) -> tuple[str, str]:
+    return fire.local.strftime("%a %Y-%m-%d %H:%M:%S %Z"), _second(fire.utc)
+
+
+def _second(at: datetime) -> str:
+    return at.strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+# --batch answers each JSON line of a file with a JSON line, in the same order.
+
+OPTIONS = ("tz", "after", "start", "end", "exclude", "max_runs", "dst_gap", "dst_overlap")
+"""The options that apply to a batch. A line can have a key of the same name, which wins."""
+_KEYS = ("expr", "count", *OPTIONS)
+_MEANT = {
+    **dict.fromkeys(("timezone", "zone", "offset", "utcoffset", "crontz"), "tz"),
+    **dict.fromkeys(("cron", "expression", "cronexpression", "cronexpr", "schedule"), "expr"),
+    **dict.fromkeys(("from", "since", "starttime", "startafter"), "after"),
+    **dict.fromkeys(("n", "limit"), "count"),
+    **dict.fromkeys(("until", "before", "enddate", "endtime"), "end"),
+    "startdate": "start",
+}
+"""Other programs' names for the keys, without dashes and underscores."""
+
+
+def answer_batch(file: str, count: int, encoding: str | None = None, **options: Any) -> None:
+    """Prints the fires for each JSON line in a file. `-` is stdin. Raises UsageError for an option that is invalid."""
+    if other := sorted(options.keys() - set(OPTIONS)):
+        raise UsageError(f"--{other[0].replace('_', '-')} does not work with --batch: give one expression instead")
+    _fires({"expr": "@daily", "count": 1, **options})
+    empty = True
+    for number, line in enumerate(text_files.lines(file, encoding, strict=False), 1):
+        if line.strip():
+            empty = False
+            found = answer(line.encode(errors="replace").decode(), count, **options)
+            if "error" in found:
+                found = {"error": text_files.undecoded(line, encoding) or found["error"], "line": number}
+            output.emit(found)
+            if file == "-":  # a program may wait for this answer before it writes the next line
+                sys.stdout.flush()
+    if empty:
+        output.complain(f"--batch: {text_files.shown(file)} has no lines")
+
+
+def answer(line: str, count: int, **options: Any) -> dict[str, Any]:
+    """Returns the answer to a line: `{"fires": [...]}` or `{"error": "..."}`."""
+    try:
+        return {"fires": _fires({"count": count, **options, **_row(line.strip())})}
+    except (RotaError, ValueError) as error:
+        return {"error": str(error)}
+
+
+def _row(line: str) -> dict[str, Any]:
+    """Returns the values of a line that are not empty. Keys that resemble no known one are the user's labels."""
+    remedy = """write one JSON object on each line, such as {"expr": "0 9 * * *"}"""
+    try:
+        pairs = json.loads(line, object_pairs_hook=tuple)
+    except (ValueError, RecursionError) as error:
+        raise UsageError(f"{quoted(line)} is not JSON ({getattr(error, 'msg', 'too deep')}): {remedy}") from None
+    row = {}
+    for written, value in pairs if isinstance(pairs, tuple) else ():
+        key = re.sub("[- ]", "_", written.strip().lower())
+        if key in row:
+            raise UsageError(f"the key {key!r} occurs twice: remove one")
+        if key in _KEYS:
+            row[key] = value
+        else:
+            _check_unlike(written, key.replace("_", ""))
+    if not row.get("expr"):
+        raise UsageError(f"no expr in {quoted(line, 200)}: {remedy}")
+    return {key: value for key, value in row.items() if value not in (None, "")}
+
+
+def _check_unlike(written: str, key: str) -> None:
+    """Rejects a key that probably stands for a known one, because the fires would be wrong without it."""
+    near = get_close_matches(key, [*_KEYS, *_MEANT], 1, 0.8)
+    if near or "zone" in key or "tz" in key:
+        meant = _MEANT.get(near[0], near[0]) if near else "tz"
+        raise UsageError(f"the key {quoted(written)} is unknown: did you mean {meant!r}?")
+
+
+def _fires(row: dict[str, Any]) -> list[str]:
+    count, after = row.pop("count"), row.pop("after", None)
+    if isinstance(count, str) and count.strip().isdecimal():
+        count = int(count)
+    if type(count) is not int or not 1 <= count <= 1000:
+        raise UsageError(f"count is {quoted(count)}: give a whole number from 1 to 1000")
+    schedule = Schedule(cron=row.pop("expr"), **row)
+    begin = datetime.now(UTC) if after is None else instant_in(after, "after", schedule.tz)
+    return [_second(fire.utc) for fire in fires(schedule, begin, count)]

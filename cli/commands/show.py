@@ -1,0 +1,76 @@
+"""`rota show`, `rota explain` and `rota members` report on one job."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+from rota.cli.common import command
+from rota.cli.options import text
+from rota.cli.render import output, rows
+from rota.sched.base.errors import ResultLost
+from rota.sched.client.explain import explain as reasons_of
+
+if TYPE_CHECKING:
+    from rota.sched.client.client import Client
+
+Target = Annotated[
+    str,
+    typer.Argument(
+        metavar="ID", help="The job's id, a unique prefix of the id, its name or key, or a run as JOB@TIME."
+    ),
+]
+
+
+@command("rota show 0199c1d2-7b31-7c0e", "rota show nightly-refresh --json")
+def show(client: Client, job: Target) -> None:
+    """Show a job with all its runs.
+
+    This includes what it waits for, its next run, its live and dead runs, and its history. JOB@TIME shows only that run.
+    """
+    view = client.get(job)
+    handlers = client.run(client.store.handlers([run["handler"] for run in view.runs]))
+    unfinished = replace(view, history=[])
+    reasons = reasons_of(unfinished, client.status(), view.id) if view.job or view.runs else ()
+    output.report(view.to_json(), *rows.job_lines(view, handlers, reasons))
+
+
+@command("rota explain nightly-refresh", "rota explain invoice-7 --json | jq -r .code")
+def explain(client: Client, job: Target) -> None:
+    """Explain why a job has not run.
+
+    The reason that matters most comes first. Each comes with a command that helps. If the job has run, this says when, and
+    what delayed it.
+    """
+    for reason in client.explain(job):
+        remedy = [f"  -> {reason.remedy}"] if reason.remedy else []
+        output.report(reason._asdict(), f"{reason.title}. {reason.text}", *remedy)
+
+
+@command(
+    "rota members report-7",
+    "rota members report-7 --state dead --json",
+    options={"state": text("Only members in this state, such as running, succeeded or dead.", "STATE")},
+)
+def members(
+    job: Annotated[str, typer.Argument(metavar="ID", help="The job's id, a unique prefix of the id, or its key.")],
+    state: str | None,
+    client: Client,
+) -> None:
+    """List the jobs that a job needs.
+
+    Each member has a line with its id, its state, and its result or the reason why it has none. `rota show` prints their numbers.
+    """
+    found = False
+    for member in client.members(job, state=state):
+        found = True
+        result = None
+        with suppress(ResultLost):  # the reason says so
+            result = member.result if member.succeeded else None
+        more = member.reason or ("" if result is None else output.brief(result))
+        row = {"job_id": member.job_id, "state": member.state, "reason": member.reason, "result": result}
+        output.report(row, f"{member.job_id}  {member.state:9}  {more}".rstrip())
+    if not found:
+        output.say(f"no {state} members" if state else "no members")
