@@ -53,7 +53,6 @@ class Commands(TyperGroup):
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: Any) -> Any:
-        """Runs a command."""
         with exit_codes():
             answer = super().invoke(ctx)
             sys.stdout.flush()

@@ -40,7 +40,6 @@ class LineFormatter(logging.Formatter):
         return found
 
     def format(self, record: logging.LogRecord) -> str:
-        """Returns the line for a record."""
         return shown(" ".join(f"{name}={_quoted(value)}" for name, value in self.fields(record).items()))
 
 
@@ -48,7 +47,6 @@ class JsonFormatter(LineFormatter):
     """Formats the same fields as a JSON object."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Returns the line for a record."""
         return json_line(self.fields(record))
 
 

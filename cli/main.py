@@ -37,7 +37,6 @@ def options(
 
 
 def main() -> None:
-    """Runs the command line."""
     name = next((word for word in sys.argv[1:] if not word.startswith("-")), "")
     wanted = [command for command in app.registered_commands if command.name == name]
     if wanted:  # Typer would also build all other commands, which takes longer than many commands run

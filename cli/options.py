@@ -54,6 +54,11 @@ def repeated(help_text: str, metavar: str | None) -> Any:
     return Annotated[list[str] | None, typer.Option(metavar=metavar, help=help_text)]
 
 
+def argument(metavar: str, help_text: str) -> Any:
+    """An argument that can be left out."""
+    return Annotated[str | None, typer.Argument(metavar=metavar, help=help_text)]
+
+
 def several(metavar: str, help_text: str) -> Any:
     """An argument that can occur any number of times."""
     return Annotated[list[str] | None, typer.Argument(metavar=metavar, help=help_text)]
@@ -112,7 +117,6 @@ BROKER = {
 
 
 def _filter_option(name: str, about: About) -> Any:
-    """The option for a filter."""
     if about.form == "pairs":
         return repeated(about.help, about.metavar)
     if about.form == "flag":

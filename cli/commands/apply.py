@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 from rota.cli import common
 from rota.cli.common import command
-from rota.cli.options import DRY_RUN, STORE, flag
+from rota.cli.options import DRY_RUN, STORE, argument, flag
 from rota.cli.render import output
 
 if TYPE_CHECKING:
@@ -27,20 +27,14 @@ NOTES = {
     "rota apply billing:app --dry-run",
     "rota apply billing:app --yes --prune",
     options={
+        "app": argument("MODULE:app", "The app. Default: ROTA_APP."),
         **STORE,
         **DRY_RUN,
         "prune": flag("--prune", "Also cancel schedules that are no longer in the code."),
         "yes": flag("--yes", "Do not ask."),
     },
 )
-def apply(
-    store: str | None,
-    app: Annotated[str | None, typer.Argument(metavar="MODULE:app", help="The app. Default: ROTA_APP.")] = None,
-    *,
-    dry_run: bool,
-    prune: bool,
-    yes: bool,
-) -> None:
+def apply(store: str | None, app: str | None, *, dry_run: bool, prune: bool, yes: bool) -> None:
     """Store the schedules that an app declares with `app.schedule`.
 
     Prints what differs from the store, and asks before it changes anything if you run it in a terminal. It never touches schedules of

@@ -85,9 +85,9 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
             left = "it is running: give --running" if done.running else "it has already ended: see `rota show`"
             raise Refused(f"{target}: nothing to cancel, {left}")
         row, words = done.to_json(), ", ".join(_cancelled(done))
-        return (
-            (row | {"dry_run": True}, f"{words} (dry run: nothing has changed)") if which["dry_run"] else (row, words)
-        )
+        if which["dry_run"]:
+            return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
+        return row, words
 
     _each(ids, one)
 

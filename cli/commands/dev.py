@@ -21,14 +21,13 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
-import typer
 from rota.cli import logs
-from rota.cli.commands.scheduler_worker import Queues  # noqa: TC002 - Typer reads the annotation
+from rota.cli.commands.scheduler_worker import QUEUES
 from rota.cli.commands.web import address_of, load_server, open_socket
 from rota.cli.common import DEV_FILE, DEV_FOLDER, command, need_unix
-from rota.cli.options import BROKER, moment, text
+from rota.cli.options import BROKER, argument, moment, text
 from rota.cli.render import output
 from rota.sched.base import extras
 from rota.sched.base.durations import count_text
@@ -61,6 +60,8 @@ AGAIN = "ROTA_DEV_AGAIN"
     "rota dev billing.py",
     "rota dev billing:app --concurrency 4",
     options={
+        "app": argument("APP", "The app: a file or MODULE:app. Default: ROTA_APP."),
+        **QUEUES,
         "store": text("The store. Default: ROTA_STORE, the SQLite file of App(store=...), or one in .rota.", "URL"),
         "broker": text("The broker. Default: ROTA_BROKER, or one inside this process.", "URL"),
         "namespace": BROKER["namespace"],
@@ -68,13 +69,7 @@ AGAIN = "ROTA_DEV_AGAIN"
         "log_level": text("debug, info, warning or error. Default: warning.", "LEVEL"),
     },
 )
-def dev(
-    app: Annotated[
-        str | None, typer.Argument(metavar="APP", help="The app: a file or MODULE:app. Default: ROTA_APP.")
-    ] = None,
-    queue: Queues = None,
-    **options: Any,
-) -> None:
+def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
     """Try an app on this host, without servers.
 
     Runs a scheduler and a worker in one process, and shows the runs as they end. Restarts when the code changes.

@@ -1,4 +1,7 @@
-"""`rota events` shows and switches the events that Rota publishes for other services, and follows them."""
+"""`rota events` shows and switches the events that Rota publishes for other services, and follows them.
+
+`rota schema` prints the formats of these events, and of the commands that services send.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.cli import common
 from rota.cli.common import command
-from rota.cli.options import BROKER, STORE, flag, several, text
+from rota.cli.options import BROKER, STORE, argument, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.broker.topology import EVENTS, event_keys
@@ -99,3 +102,12 @@ async def _follow(keys: Sequence[str], warning: str, **links: Any) -> None:
             sys.stdout.flush()
     finally:
         await consumer.close()
+
+
+@command("rota schema", "rota schema job.submit", options={"name": argument("NAME", "Print only this schema.")})
+def schema(name: str | None) -> None:
+    """Print the JSON Schemas of AMQP messages."""
+    from rota.sched.gateway import schemas  # noqa: PLC0415
+
+    for each in schemas.NAMES if name is None else [name]:
+        output.report(schemas.schema(each), *json.dumps(schemas.schema(each), indent=2).splitlines())

@@ -74,11 +74,8 @@ def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> No
 
     They stay in this list until you redrive or discard them.
     """
-    which = keywords(which)
-    if causes:
-        _print("cause", client.causes(limit=limit or SHOWN, **which))
-    else:
-        _print("dead", client.dead(limit=limit or SHOWN, **which))
+    found = (client.causes if causes else client.dead)(limit=limit or SHOWN, **keywords(which))
+    _print("cause" if causes else "dead", found)
 
 
 def _print(kind: RowKind, found: Iterable[Mapping[str, Any]]) -> None:

@@ -13,9 +13,10 @@ from rota.cli.common import add_group, command
 from rota.cli.options import BROKER, count, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
+from rota.sched.broker import parked
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable
+    from collections.abc import AsyncIterator, Callable
 
     from rota.sched.broker.parked import Parked
     from rota.sched.broker.rabbitmq import Publisher
@@ -70,8 +71,6 @@ def drop(**which: Any) -> None:
 
 async def _settle(done: str, ids: list[str] | None, reason: str | None, *, everything: bool, **links: Any) -> None:
     """Replays or drops the selected messages. Exits with code 1 if one was rejected or does not exist."""
-    from rota.sched.broker.parked import replay as again  # noqa: PLC0415 - loads the driver
-
     if sum([bool(ids), bool(reason), everything]) != 1:
         raise UsageError("no messages selected: give ids, --reason TEXT, or --all")
     settled, missing, errors = 0, set(ids or []), list[tuple[str, str]]()
@@ -82,7 +81,7 @@ async def _settle(done: str, ids: list[str] | None, reason: str | None, *, every
             missing.discard(message.id)
             try:
                 if done == "replayed":
-                    await again(publisher, message)
+                    await parked.replay(publisher, message)
             except (Refused, UsageError) as error:
                 errors.append((message.id, str(error)))
                 continue
@@ -112,16 +111,15 @@ async def _rows(links: dict[str, Any], reason: str, limit: int, *, body: bool) -
 @asynccontextmanager
 async def _messages(
     links: dict[str, Any],
-) -> AsyncIterator[tuple[Publisher, AsyncGenerator[tuple[Parked, Callable[[], None]], None]]]:
+) -> AsyncIterator[tuple[Publisher, AsyncIterator[tuple[Parked, Callable[[], None]]]]]:
     """Opens a connection. Returns it with the parked messages, each with a function that removes it."""
-    from rota.sched.broker.parked import parked  # noqa: PLC0415 - loads the driver
-    from rota.sched.broker.rabbitmq import Publisher  # noqa: PLC0415
+    from rota.sched.broker.rabbitmq import Publisher  # noqa: PLC0415 - loads the driver
 
     settings = common.settings("broker", **links)
     publisher = Publisher(settings.broker, "rota parked", namespace=settings.namespace)
     await publisher.start(10)
     try:
-        async with aclosing(parked(publisher)) as messages:
+        async with aclosing(parked.parked(publisher)) as messages:
             yield publisher, messages
     finally:
         await publisher.close()

@@ -1,14 +1,15 @@
-"""The commands that set up the store and run its members: migrate, scheduler, worker."""
+"""The commands that set up the store and run its members: config, migrate, scheduler, worker."""
 
 from __future__ import annotations
 
+import sys
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli import common, logs
 from rota.cli.common import command, need_unix
-from rota.cli.options import BROKER, STORE, flag, text
+from rota.cli.options import BROKER, STORE, flag, repeated, several, text
 from rota.cli.render import output
 from rota.sched.base import deprecation
 from rota.sched.member.lifecycle import enable_own_loggers, hide_environment
@@ -29,13 +30,21 @@ MEMBER = {
     "drain_timeout": text("Time limit for finishing work after SIGTERM. Default: 30s.", "D"),
     "log_level": text("debug, info, warning or error. Default: info.", "LEVEL"),
 }
-Queues = Annotated[
-    list[str] | None,
-    typer.Option(
-        metavar="QUEUE",
-        help="Serve only this queue. Repeatable. A weight, as in urgent:8, is its share of a busy worker. Default: all queues of the app.",
-    ),
-]
+QUEUES = {
+    "queue": repeated(
+        "Serve only this queue. Repeatable. A weight, as in urgent:8, is its share of a busy worker. Default: all queues of the app.",
+        "QUEUE",
+    )
+}
+
+
+@command("rota config", "rota config --json", options={**STORE, **BROKER})
+def config(**links: Any) -> None:
+    """Print the effective settings, without passwords."""
+    value = common.settings(**links).to_json()
+    output.report(value)
+    cells = ((name, f"ROTA_{name.upper()}", each if each != [] else None) for name, each in value.items())
+    output.table(["SETTING", "VARIABLE", "VALUE"], cells, "nothing")
 
 
 @command(
@@ -51,7 +60,7 @@ def migrate(store: str | None, *, sql: bool) -> None:
     opened = open_store(common.settings("store", store=store).store)
     if sql:
         statements = opened.migration_sql()
-        output.report({"sql": statements}, statements, write=output.exactly)
+        output.report({"sql": statements}, statements, write=sys.stdout.write)
     else:
         version, url = opened.migrate(), opened.masked_url
         output.report({"store": url, "version": version}, f"{url} is at version {version}")
@@ -92,6 +101,8 @@ def scheduler(**options: Any) -> None:
     "rota worker billing:app mailer:app",
     "rota worker billing:app --max-memory 500MB",
     options={
+        "app": several("MODULE:app...", "The apps to run. Default: ROTA_APP."),
+        **QUEUES,
         **MEMBER,
         "concurrency": text("The most runs at a time in each process. Default: 16.", "N"),
         "processes": text("The number of processes. Default: 1.", "N"),
@@ -102,13 +113,7 @@ def scheduler(**options: Any) -> None:
         ),
     },
 )
-def worker(
-    app: Annotated[
-        list[str] | None, typer.Argument(metavar="MODULE:app...", help="The apps to run. Default: ROTA_APP.")
-    ] = None,
-    queue: Queues = None,
-    **options: Any,
-) -> None:
+def worker(app: list[str] | None, queue: list[str] | None, **options: Any) -> None:
     """Run a worker for one app or several.
 
     It runs until SIGTERM or SIGINT, then finishes its runs. It logs to stderr, with --json as JSON lines.

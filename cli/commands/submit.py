@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Any
 
 import typer
 from rota.cli import common
@@ -14,6 +14,7 @@ from rota.cli.options import (
     REASON,
     STORE,
     advise_queue,
+    argument,
     count,
     defined,
     flag,
@@ -71,6 +72,7 @@ NEEDS = {
     "rota submit ship --needs paid-7 --needs packed-7",
     "rota submit report --needs-file invoices.csv --needs-handler send_invoice --key report-7",
     options={
+        "handler": argument("[HANDLER]", "The handler. Write APP.HANDLER if several apps have it."),
         **DEFINITION,
         "args": text("The arguments, as a JSON object.", "JSON", callback=json_object),
         "meta": text("Context for `ctx.meta`, as a JSON object.", "JSON", callback=json_object),
@@ -89,15 +91,7 @@ NEEDS = {
         **STORE,
     },
 )
-def submit(
-    handler: Annotated[
-        str | None, typer.Argument(metavar="[HANDLER]", help="The handler. Write APP.HANDLER if several apps have it.")
-    ] = None,
-    *,
-    store: str | None,
-    wait: str | None,
-    **definition: Any,
-) -> None:
+def submit(handler: str | None, store: str | None, wait: str | None, **definition: Any) -> None:
     """Submit a job and print its id.
 
     The job runs now unless you give a time or schedule. At least one worker must have announced the handler.
@@ -186,7 +180,6 @@ def _members(
 
 
 def _print_result(client: Client, ref: JobRef, timeout: str) -> None:
-    """Waits for the result of a job and prints it."""
     try:
         result = client.wait(ref, timeout)
     except (RunFailed, ResultLost, TimedOut) as error:
@@ -206,6 +199,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
     "rota update 0199c1d2-7b31-7c0e --at 2026-12-01T10:00:00+01:00",
     "rota update nightly-refresh --queue reports",
     options={
+        "job": argument("ID", "The job's id, a unique prefix of the id, its name or its key."),
         **DEFINITION,
         "name": text("The job's name, instead of ID.", "NAME"),
         "args": text("New arguments, as a JSON object.", "JSON", callback=json_object),
@@ -215,20 +209,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
         **REASON,
     },
 )
-def update(
-    name: str | None,
-    args: dict[str, Any] | None,
-    queue: str | None,
-    version: int | None,
-    reason: str | None,
-    client: Client,
-    job: Annotated[
-        str | None, typer.Argument(metavar="ID", help="The job's id, a unique prefix of the id, its name or its key.")
-    ] = None,
-    *,
-    run_now: bool,
-    **definition: Any,
-) -> None:
+def update(client: Client, job: str | None, name: str | None, queue: str | None, **definition: Any) -> None:
     """Change a stored job.
 
     Everything that you do not name stays the same. The value `none` restores a default, as in `--jitter none`. No run is lost or
@@ -237,6 +218,7 @@ def update(
     target = job or name
     if target is None or (job and name):
         raise UsageError("give one job: its id, a unique prefix of the id, its name or its key")
+    change = {option: definition.pop(option) for option in ("args", "version", "run_now", "reason")}
     values = given(definition)
     once: dict[str, Any] = {}
     if values.keys() & {"at", "after"}:
@@ -244,9 +226,8 @@ def update(
     when = when_of(once) if once else None
     if queue is not None:
         values["queue"] = queue
-    if queue is not None:
         advise_queue(queue, client.run(client.store.handlers()))
-    done = client.update(target, when, args=args, version=version, run_now=run_now, reason=reason, **values)
+    done = client.update(target, when, **change, **values)
     output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
 
 

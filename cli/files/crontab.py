@@ -136,7 +136,6 @@ class _Reader:
         return None
 
     def entry(self, number: int, line: str) -> Entry:
-        """Parses a line with a schedule."""
         found = _ENTRY.fullmatch(line)
         if found is None:
             raise UsageError("this is neither NAME=value nor five fields and a command")

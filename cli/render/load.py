@@ -83,7 +83,6 @@ def _spike(found: Load, minute: int) -> Row:
 
 
 def causes(spike: Row) -> str:
-    """The schedules that cause a spike."""
     return ", ".join(f"{cause['fires']} of {cause['schedule']}" for cause in spike["schedules"])
 
 

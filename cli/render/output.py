@@ -78,11 +78,6 @@ def say(*lines: str) -> None:
         sys.stdout.write("".join(map(_as_line, lines)))
 
 
-def exactly(text: str) -> None:
-    """Prints Rota's own text for a program, without any change."""
-    sys.stdout.write(text)
-
-
 def complain(text: str) -> None:
     """Prints a line to stderr."""
     sys.stderr.write(_as_line(f"rota: {text}"))
@@ -93,7 +88,7 @@ def width() -> int:
     return get_terminal_size().columns if sys.stdout.isatty() else 200
 
 
-def report(value: Any, *lines: str | Text, write: Callable[[str], None] = say) -> None:
+def report(value: Any, *lines: str | Text, write: Callable[[str], object] = say) -> None:
     """Prints a result: `value` for scripts, or `lines` for people."""
     if scripted.get():
         emit(value)

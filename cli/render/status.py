@@ -34,7 +34,6 @@ class Rates:
         self._rates: dict[int, dict[str, float]] = {}
 
     def add(self, view: StatusView) -> None:
-        """Adds a new status."""
         now = datetime.fromisoformat(view.now).timestamp()
         before, self._beats = self._beats, {m["id"]: (now - m["beat_s"], m["ended"]) for m in view.members}
         self._rates = {member: self._rates.get(member, {}) for member in self._beats}
@@ -52,7 +51,6 @@ class Rates:
         return self._rates.get(member, {})
 
     def total(self) -> dict[str, float]:
-        """Returns the sum of all members' rates."""
         kinds = {kind for rates in self._rates.values() for kind in rates}
         return {kind: sum(rates.get(kind, 0.0) for rates in self._rates.values()) for kind in kinds}
 

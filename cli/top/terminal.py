@@ -65,7 +65,6 @@ class Feed:
             self.hurry.clear()
 
     def lines(self, title: str, width: int, height: int) -> list[Text]:
-        """Returns the lines of the screen."""
         head = [Text.assemble(self._top.tabs(), (f"   {title}", "dim"))]
         if self._error:
             away = output.duration(time.monotonic() - self._answered)

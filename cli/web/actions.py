@@ -184,7 +184,6 @@ class Works:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def get(self, token: str) -> Work | None:
-        """Returns a command by its token."""
         return self._works.get(token)
 
     async def start(self, token: str, words: list[str], user: str, form: dict[str, str]) -> Work:

@@ -103,6 +103,5 @@ class Desk:
             return cast("T", found)
 
     async def close(self) -> None:
-        """Closes all connections."""
         for client in self._clients:
             await client.close()

@@ -59,7 +59,6 @@ def _rough(span: float) -> str:
 
 
 def duration(seconds: float | None) -> str:
-    """A measured duration."""
     return "" if seconds is None else rough_text(seconds)
 
 
@@ -109,7 +108,6 @@ def latest(run: Row) -> Any:
 
 
 def run_id(run: Row) -> str:
-    """The name of a run."""
     return f"{run['job_id']}@{run['scheduled_for']}"
 
 

@@ -64,7 +64,6 @@ def _search(desk: Desk, of: List, query: Query, limit: int) -> Any:
 
 
 async def runs(desk: Desk, query: Query) -> Context:
-    """A search for runs."""
     name = query.get("list", "live")
     of, client = _list(name), desk.client
     found = _search(desk, of, query, limit_of(query))

@@ -205,7 +205,6 @@ async def _stop(request: Request) -> Response:
 
 
 async def _form(request: Request) -> dict[str, str]:
-    """The fields of a form."""
     body = b""
     async for part in request.stream():
         body += part

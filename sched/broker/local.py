@@ -42,8 +42,6 @@ _places: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, Place]] = WeakKe
 
 
 class LocalBroker:
-    """A broker inside the process."""
-
     def __init__(self, url: str, namespace: str = "") -> None:
         self._name = f"{url} {namespace}"
 
@@ -136,8 +134,6 @@ class Place:
 
 
 class LocalLink:
-    """A connection to a broker inside the process."""
-
     login = "local"
     foreign = None
     blocked = False
@@ -236,7 +232,6 @@ class LocalConsumer(LocalLink):
         self.place.move()
 
     async def close(self) -> None:
-        """Ends the epoch. Its deliveries return to their queues."""
         await self.cancel()
         place = self._find()
         place.subscribers = [each for each in place.subscribers if each[0] is not self]

@@ -310,7 +310,6 @@ def stored(ref: JobRef) -> dict[str, Any]:
 
 
 def changed(done: Cancelled | Edited | PauseResult | Triggered) -> dict[str, Any]:
-    """The answer to a change."""
     result: dict[str, Any]
     match done:
         case Cancelled():
@@ -338,7 +337,6 @@ def redriven(done: DeadResult) -> dict[str, Any]:
 
 
 def refused(error: RotaError) -> dict[str, Any]:
-    """The answer to a rejected command."""
     return {"ok": False, "error": {"code": error.code, "message": str(error)}}
 
 

@@ -123,7 +123,6 @@ class Inbox(ABC):
                 raise Void("the store has been away for too long")
 
     def park(self, delivery: Delivery, reason: str) -> None:
-        """Moves a delivery to `rota.parked`."""
         parked.park(self._publisher, self._consumer, delivery, reason)
 
     async def answer(self, message: Outgoing, delivery: Delivery) -> bool:

@@ -49,25 +49,20 @@ class Ingest(Inbox):
         submits: list[tuple[Delivery, SubmitCommand]] = []
         for delivery in batch:
             await asyncio.sleep(0)  # lets the event loop dispatch runs in between
-            if submits and delivery.properties.type != "job.submit":  # it may be about one of these jobs
+            if delivery.properties.type != "job.submit":  # it may be about one of these jobs
                 await self._submit(submits)
-                submits = []
             command = None
             with self._alone(delivery):
                 command = commands.read(delivery, self._publisher.login)
                 if not isinstance(command, SubmitCommand):
                     self._settle(delivery, await self._follow(command(self._store), delivery))
-            if not isinstance(command, SubmitCommand):
-                continue
-            if not command.submission.needs:
-                submits.append((delivery, command))
-                continue
-            if submits:
-                await self._submit(submits)
-                submits = []
-            await self._submit_with_members(delivery, command)
-        if submits:
-            await self._submit(submits)
+            if isinstance(command, SubmitCommand):
+                if command.submission.needs:
+                    await self._submit(submits)
+                    await self._submit_with_members(delivery, command)
+                else:
+                    submits.append((delivery, command))
+        await self._submit(submits)
 
     @contextmanager
     def _alone(self, delivery: Delivery) -> Iterator[None]:
@@ -84,7 +79,10 @@ class Ingest(Inbox):
             log.error("%s, in %s line %s", reason, place.filename, place.lineno)  # noqa: TRY400 - as above
             self._refuse(delivery, RotaError(reason))
 
-    async def _submit(self, submits: Sequence[tuple[Delivery, SubmitCommand]]) -> None:
+    async def _submit(self, submits: list[tuple[Delivery, SubmitCommand]]) -> None:
+        """Stores the jobs of these commands, and empties the list."""
+        if not submits:
+            return
         names = sorted({command.submission.call.handler for _, command in submits})
         known = await self.patiently(self._store.handlers(names), submits[0][0])
         jobs: list[tuple[Delivery, NewJob]] = []
@@ -92,6 +90,7 @@ class Ingest(Inbox):
             await asyncio.sleep(0)
             with self._alone(delivery):
                 jobs.append((delivery, commands.job_of(command, known)))
+        submits.clear()
         try:
             await self._keep(jobs)
         except (Void, Unreachable):

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from datetime import datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import RotaError
@@ -45,8 +46,6 @@ MAYBE_DONE = (
 
 
 class OldIngest(Ingest):
-    """Consumes the old queue."""
-
     queue = OLD_COMMAND_QUEUE
 
     async def flush(self, batch: list[Delivery]) -> None:
@@ -85,11 +84,9 @@ class OldQueue:
     def __init__(
         self, store: Store, link: AsyncLink, broker: Broker, publisher: Publisher, *, longest_hold: float
     ) -> None:
-        self._store = store
-        self._link = link
+        self._inbox = partial(OldIngest, store, link, publisher=publisher, longest_hold=longest_hold)
         self._broker = broker
         self._publisher = publisher
-        self._longest_hold = longest_hold
         self.connected = asyncio.Event()
         """Set this when the publisher has connected and declared the topology."""
         self.emptied = asyncio.Event()
@@ -131,7 +128,7 @@ class OldQueue:
 
     async def _empty(self) -> None:
         consumer = self._broker.consumer("rota scheduler old commands")
-        inbox = OldIngest(self._store, self._link, consumer, self._publisher, longest_hold=self._longest_hold)
+        inbox = self._inbox(consumer)
         await inbox.start()
         try:
             await consumer.start()

@@ -153,7 +153,7 @@ def test_a_cell_gets_the_type_of_its_argument(shop, column, cell, words, value):
     ],
 )
 def test_a_bad_row_is_named_and_nothing_is_stored(shop, monkeypatch, handler, data, messages):
-    monkeypatch.setattr("rota.cli.commands.submit_file.BATCH", 1)
+    monkeypatch.setattr("rota.cli.files.submit_file.BATCH", 1)
     done = shop.submit(data, handler)
     assert (done.exit_code, [each for each in messages if each not in done.output]) == (2, []), done.output
     assert shop.jobs() == []
@@ -184,7 +184,7 @@ def test_a_second_try_stores_only_the_rest_even_of_a_changed_file(each_shop, mon
             raise KeyboardInterrupt  # after the commit
         return answers
 
-    monkeypatch.setattr("rota.cli.commands.submit_file.BATCH", 2)
+    monkeypatch.setattr("rota.cli.files.submit_file.BATCH", 2)
     monkeypatch.setattr(submit_file, "_submit", interrupted)
     first = each_shop.submit("invoice_id\n1\n2\n2\n3\n2\n4\n", "bill")
     assert (first.exit_code, "row 4 equals row 3" in first.output, "2 of 6 rows" in first.output) == (130, True, True)
@@ -206,7 +206,7 @@ def test_only_another_batch_or_tenant_stores_a_row_again(shop):
 
 
 def test_a_key_of_another_job_is_found_before_anything_is_stored(each_shop, monkeypatch):
-    monkeypatch.setattr("rota.cli.commands.submit_file.BATCH", 1)
+    monkeypatch.setattr("rota.cli.files.submit_file.BATCH", 1)
     each_shop.client.submit(bill.call(9), key="b")
     done = each_shop.submit("invoice_id,key\n1,a\n2,b\n", "bill")
     assert "row 3: key 'b' belongs to job" in done.output
@@ -224,7 +224,7 @@ def test_memory_does_not_grow_with_the_file(shop, monkeypatch, tmp_path):
         finally:
             tracemalloc.stop()
 
-    monkeypatch.setattr("rota.cli.commands.submit_file.BATCH", 100)
+    monkeypatch.setattr("rota.cli.files.submit_file.BATCH", 100)
     assert peak(400) * 2 > peak(4000)
 
 

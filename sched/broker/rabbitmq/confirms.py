@@ -40,7 +40,6 @@ class Confirms:
         return next(iter(self._pending), self.published + 1) - 1
 
     def add(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
-        """Adds the next publish of the channel."""
         self.published += 1
         self._pending[self.published] = (message, done)
 

@@ -44,7 +44,6 @@ class Declarer:
         self._calls: Calls | None = None
 
     def close(self) -> None:
-        """Closes the channel without waiting."""
         if self._calls is not None:
             self._calls.close()
 

@@ -47,7 +47,6 @@ class Request(NamedTuple):
 
     @property
     def encoded(self) -> bytes:
-        """The body of the message."""
         return json.dumps(self.body, ensure_ascii=False, separators=(",", ":")).encode()
 
 

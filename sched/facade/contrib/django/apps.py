@@ -13,8 +13,6 @@ from rota.sched.client import default
 
 
 class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
-    """The app `rota.contrib.django`."""
-
     name = "rota.contrib.django"
     label = "rota_contrib"
 

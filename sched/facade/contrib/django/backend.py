@@ -53,7 +53,6 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
             raise UsageError(f'TASKS["{self.alias}"]["OPTIONS"]: {error}') from None
 
     def check(self, **_options: Any) -> list[Any]:
-        """The system check of this backend's settings."""
         try:
             _ = self.handler_options
             for queue in self.queues:

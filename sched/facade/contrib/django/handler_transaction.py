@@ -122,7 +122,6 @@ class Atomic:
 
 
 def open_transaction(ctx: Context) -> Block | None:
-    """The transaction that a run has open."""
     return ctx._attempt.block if isinstance(ctx, RunContext) else None  # noqa: SLF001
 
 

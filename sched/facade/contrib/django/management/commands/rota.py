@@ -27,8 +27,6 @@ _VARIABLES = {"traceback": "ROTA_DEBUG", "no_color": "NO_COLOR", "force_color": 
 
 
 class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
-    """Runs a command of Rota."""
-
     help = "Run a command of Rota with the settings of this project, for example `manage.py rota worker`."
     requires_system_checks = ()
 
