@@ -11,6 +11,11 @@ if TYPE_CHECKING:
     from rota.sched.model.trends import HandlerFigures, HandlerPeriod
 
 
+def of_handler(rows: list[HandlerFigures], name: str | None) -> list[HandlerFigures]:
+    """The rows of a handler, which is named with or without its app. All rows for None."""
+    return [row for row in rows if name in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
+
+
 def rate_text(period: HandlerPeriod) -> str:
     """The attempts in a unit of time that suits their number, such as `12/min`."""
     rate = period["per_minute"]

@@ -12,7 +12,7 @@ from rota.cli.actions import ACTIONS, command, invocation, runs_of
 from rota.cli.options import options_for
 from rota.cli.render import output, rows
 from rota.cli.render.status import Rates, picture
-from rota.cli.render.trends import changes_text, failed_text, rate_text
+from rota.cli.render.trends import changes_text, failed_text, of_handler, rate_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
@@ -53,11 +53,6 @@ def _job(row: Row) -> dict[str, str]:
 
 def _run(row: Row) -> dict[str, str]:
     return {"id": output.run_id(row["job_id"], row["scheduled_for"])}
-
-
-def _handlers(client: Client, which: Mapping[str, Any]) -> list[HandlerFigures]:
-    found = client.handler_figures()
-    return [row for row in found if which.get("handler") in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
 
 
 def _both(title: str, width: int, text: Callable[[HandlerPeriod], str]) -> tuple[str, int, Callable[[Row], object]]:
@@ -129,7 +124,7 @@ PANES = (
     ),
     Pane(
         "Handlers",
-        _handlers,
+        lambda client, which: of_handler(client.handler_figures(), which.get("handler")),
         ("handler",),
         [
             ("HANDLER", 16, lambda row: row["handler"]),

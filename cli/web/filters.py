@@ -65,8 +65,9 @@ async def offers(desk: Desk, context: Mapping[str, Any]) -> dict[str, list[str]]
             each["name"].removeprefix("tenant:") for each in status.limits if each["name"].startswith("tenant:")
         },
     }
-    if tenants := getattr(client.store, "tenants", None):
-        known["tenant"].update(await desk.shared(f"tenants of {kind}", lambda: client.run(tenants(kind, MOST))))
+    known["tenant"].update(
+        await desk.shared(f"tenants of {kind}", lambda: client.run(client.store.tenants(kind, MOST)))
+    )
     for name, values in known.items():
         values.update(row[name] for row in context.get("rows", ()) if row.get(name))
     return {name: sorted(known.get(name, ()))[:MOST] for name in context["names"]}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from markupsafe import Markup
 from rota.cli.render import output
-from rota.cli.render.trends import changes_text, failed_text, rate_text
+from rota.cli.render.trends import changes_text, failed_text, of_handler, rate_text
 from rota.cli.web.charts import Bar, bars
 from rota.cli.web.filters import filled, limit_of
 from rota.cli.web.formats import duration
@@ -33,7 +33,7 @@ async def handlers(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
     """Each handler's last hour beside its last day. Those that have changed come first."""
     wanted, limit = filled(query, ["handler"]).get("handler"), limit_of(query)
     found, status = await desk.shared("handlers", desk.client.figures), await desk.status()
-    rows = [row for row in found if wanted in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
+    rows = of_handler(found, wanted)
     apps = len({row["app"] for row in found})
 
     def name(row: HandlerFigures) -> str:

@@ -72,7 +72,7 @@ T = TypeVar("T")
 ENDLESS = 10_000
 """A call of `run_due` or `advance` fails after this many runs at the same time, because the jobs seem to submit each other."""
 
-_TURN_SECONDS = 5.0
+_PATIENCE = 5.0
 """An eager submit waits this long for the jobs of another thread. Their handler may have started this thread, and wait for it."""
 
 _UPKEEP = timedelta(hours=1)
@@ -178,7 +178,7 @@ class Sandbox:
         self.client = Client(self._store, "test")
         """A client for the sandbox's store, to submit, change, cancel and look at jobs."""
         self._own_client = Client(self._store, "test")
-        self._turn, self._busy = threading.Lock(), set[int | None]([None])
+        self._one_thread, self._busy = threading.Lock(), set[int | None]([None])
         """`_busy` has the threads that are in `run_due`, and None before and after the hooks of the worker."""
         if eager:
             self.client._link = _Reporting(self._store, self._committed)  # noqa: SLF001 - the sandbox's own client
@@ -244,12 +244,12 @@ class Sandbox:
         """Follows each commit of an eager sandbox. Threads take turns, and the jobs of a handler wait for its end."""
         if CURRENT.get() is not None or self._busy & {None, threading.get_ident()}:
             return
-        if self._turn.acquire(timeout=_TURN_SECONDS):
+        if self._one_thread.acquire(timeout=_PATIENCE):
             try:
                 if not self._busy:
                     self.run_due()
             finally:
-                self._turn.release()
+                self._one_thread.release()
 
     def advance(self, duration: float | str | timedelta) -> list[Ran]:
         """Moves the clock, and runs each job when it is due and its limits have room. Returns the attempts."""

@@ -74,7 +74,7 @@ async def test_an_eager_sandbox_runs_what_is_due_after_each_submit():
 
 
 def test_each_thread_finds_its_eager_job_done(monkeypatch):
-    monkeypatch.setattr("rota.testing._TURN_SECONDS", BOUND)
+    monkeypatch.setattr("rota.testing._PATIENCE", BOUND)
     with Sandbox(app, eager=True) as sandbox, ThreadPoolExecutor(4) as threads:
         assert list(threads.map(lambda _: sandbox.client.wait(own_loop.call().submit(), 0), range(8))) == [7] * 8
 

@@ -7,12 +7,13 @@ import json
 import logging
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.errors import NotFound, Refused, RotaError, Unreachable, UsageError
 from rota.sched.broker.rabbitmq.namespace import Namespace
-from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing
+from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Session
 from rota.sched.broker.topology import EVENTS, OWN, event_keys, event_queue
 from rota.sched.gateway import schemas
 from rota.sched.member.lifecycle import Backoff
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from typing import Self
 
     from rota.sched.base.urls import BrokerAddress
-    from rota.sched.broker.rabbitmq.service import Session
     from rota.sched.broker.topology import Queue
 
 log = logging.getLogger(__name__)
@@ -141,7 +141,8 @@ class Events:
 
     async def _begin(self) -> Dialer:
         await self.close()
-        dialer = self._dialer = Dialer(self._address, "rota events", self._subscribe, self._backoff.pause)
+        subscribe = partial(Session.subscribe, queue=self._queue, exchange=EVENTS, keys=self._keys)
+        dialer = self._dialer = Dialer(self._address, "rota events", subscribe, self._backoff.pause)
         reason = "it does not answer"
         try:
             async with asyncio.timeout(self._timeout):
@@ -157,9 +158,6 @@ class Events:
                 raise Unreachable(f"the broker {self._address.masked} cannot be reached: {reason}") from None
             raise
         return dialer
-
-    async def _subscribe(self, session: Session) -> None:
-        await session.subscribe(self._queue, EVENTS, self._keys)
 
     async def _session(self, dialer: Dialer) -> Session:
         try:
