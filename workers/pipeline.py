@@ -36,8 +36,9 @@ from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.member.stats import Stats, average
-from rota.sched.model.attempts import SPOILED, Begins, End, entry
+from rota.sched.model.attempts import SPOILED, WORKS_ON, Begins, End, entry
 from rota.sched.model.states import is_idle, of_later_release
+from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.workers.attempts.attempt import Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, judge
@@ -67,6 +68,7 @@ DOUBT_SECONDS = 120.0
 """The time within which a begin without an answer may still take effect. No statement runs that long."""
 LOCKED_SECONDS = 0.2
 """The pause before the worker sends the end of a locked run again, if no other run ends meanwhile."""
+_WORKS_ON = json.dumps({"fraction": 1, "note": WORKS_ON})
 
 
 @dataclass(eq=False)
@@ -93,7 +95,9 @@ class Pipeline:
     def __post_init__(self) -> None:
         self.executor = self.execute(self._judge)
         self._wake = asyncio.Event()
-        self.slots = Slots(self.settings.concurrency, self.trust, lambda: self.writes.spared, self._wake)
+        self.slots = Slots(
+            self.settings.concurrency, self.trust, lambda: self.writes.spared + len(self._stuck), self._wake
+        )
         self.running = self.slots.running
         self.begun: Counter[str] = Counter()
         """The number of runs that have begun, by queue."""
@@ -114,6 +118,8 @@ class Pipeline:
 
         Their messages return every minute.
         """
+        self._stuck: dict[Attempt, tuple[End, BaseException | None]] = {}
+        """The ends of attempts that were given up, and whose handlers work on. Their runs still count for limits, but take no slot here."""
         self._outbox: list[tuple[Attempt, End]] = []
         self._filled = asyncio.Event()
         self._taken: deque[Begun] = deque(maxlen=BATCH)
@@ -265,7 +271,10 @@ class Pipeline:
                 end = value  # judged by the process of an isolated handler
             else:
                 end = judge(attempt, value, error, random.random(), now - attempt.began)  # noqa: S311 - jitter
-            self._pass_on(attempt, end, error)
+            if attempt.given_up and attempt.run.limited:
+                self._stuck[attempt], attempt.progress = (end, error), _WORKS_ON
+            else:
+                self._pass_on(attempt, end, error)
         self.stats.observe("run", [now - attempt.began for attempt, _, _ in ended])
         self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].took for each in ended])
 
@@ -472,6 +481,16 @@ class Pipeline:
             if attempt.progress is text:
                 attempt.progress = None
 
+    async def end_stuck(self) -> None:
+        """Ends the attempts that were given up, once their handlers have ended, or no other run has to wait for these."""
+        for attempt in list(self._stuck):
+            if attempt in self.executor.stuck and not attempt.dropped:
+                counts = self.end_link.run(keeps_others_out(self.store, attempt.run.key))
+                if await tolerant(log, "cannot read the limits of a run", counts) is not False:
+                    continue
+            if attempt in self._stuck:  # a drain may have ended it meanwhile
+                self._pass_on(attempt, *self._stuck.pop(attempt))
+
     def _cancel(self, attempt: Attempt) -> None:
         if not attempt.cancelled:
             log.info("run %s: cancel requested", attempt.run.key)
@@ -494,7 +513,9 @@ class Pipeline:
         ended = {attempt for attempt, _ in self._outbox}
         kind, why = ("WorkerBusy", "had no free thread") if self.slots.open else ("WorkerStopped", "was stopped")
         for attempt in attempts:
-            if not attempt.completed and attempt not in ended:
+            if attempt in self._stuck:  # it has failed, and its handler ends with this process
+                self._pass_on(attempt, *self._stuck.pop(attempt))
+            elif not attempt.completed and attempt not in ended:
                 attempt.released = True
                 note = entry(attempt.run.attempt, kind, f"worker {self.member} {why}")
                 self._end(attempt, attempt.end("release", error=note))

@@ -417,6 +417,7 @@ class Worker:
     async def _watch_handlers(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
         while True:
             await self._give_up_overdue(pipeline, stop)
+            await pipeline.end_stuck()
             await self._pools.close_idle()
             await asyncio.sleep(PATIENCE if pipeline.idle else 1.0)  # no new run can be overdue sooner
 

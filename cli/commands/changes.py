@@ -72,7 +72,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     """Cancel jobs or single runs.
 
     Name them, or select them with filters. A schedule that matches the filters ends, too. Runs that have not started end at once.
-    Running runs continue unless you give --running.
+    A running attempt continues unless you give --running, but no further one begins.
     """
     which = keywords(which)
     if not ids:
@@ -82,7 +82,11 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     def one(target: str) -> tuple[dict[str, Any], str]:
         done = client.cancel(target, **which)
         if done.nothing:
-            left = "it is running: give --running" if done.running else "it has already ended: see `rota show`"
+            left = (
+                "its last attempt is running: give --running"
+                if done.running
+                else "it has already ended: see `rota show`"
+            )
             raise Refused(f"{target}: nothing to cancel, {left}")
         row, words = done.to_json(), ", ".join(_cancelled(done))
         if which["dry_run"]:

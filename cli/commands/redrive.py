@@ -17,6 +17,7 @@ from rota.cli.options import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, RATE, count, flag, 
 from rota.cli.render import output
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.base.ids import RunKey
+from rota.sched.client.members import dead_below
 from rota.sched.model.dead import ELSEWHERE, SPARED, DeadResult
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 WHICH = {
     "runs": several("RUN", "Dead runs, as `rota dead` prints them: JOB@TIME. A job stands for all its dead runs."),
-    "members_of": text("Select the dead members of this job, instead of runs or filters.", "ID"),
+    "members_of": text("Select the dead members of this job at all depths, instead of runs or filters.", "ID"),
     **OF_RUNS,
     "everything": flag("--all", "Select all dead runs, instead of runs or filters."),
     "limit": count("The most runs to process. Default: all that match."),
@@ -83,7 +84,8 @@ def _carry_out(
         filters = WHICH.keys() - DRY_RUN.keys()
         if runs or which["everything"] or any(which.get(name) is not None for name in filters - {"everything"}):
             raise UsageError("--members-of selects all dead members of a job: leave out runs, filters and limits")
-        dead = (run for member in client.members(members_of, state="dead") for run in client.dead(job=member.job_id))
+        ids = client._do(dead_below(client.store, members_of))  # noqa: SLF001 - a plan without a method
+        dead = (run for job in ids for run in client.dead(job=job))
         runs = [RunKey(run["job_id"], run["scheduled_for"]) for run in dead]
     with _Report(verb, bool(runs), which["dry_run"]) as report:
         done = request(*runs, progress=report.portion, **which) if runs or members_of is None else DeadResult()

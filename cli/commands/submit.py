@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +30,7 @@ from rota.cli.render import output
 from rota.sched.base.durations import rfc3339, seconds
 from rota.sched.base.errors import ResultLost, RunFailed, TimedOut, UsageError
 from rota.sched.handlers.signature import check_args
+from rota.sched.model.filters import split_pairs
 from rota.sched.model.job import Call
 from rota.sched.model.names import find_handler
 from rota.sched.model.needs import NEVER
@@ -197,12 +200,15 @@ def _described(ref: JobRef) -> dict[str, Any]:
     "rota update nightly-refresh --cron '0 3 * * *' --tz Europe/Rome --version 2 --reason 'quieter there'",
     "rota update nightly-refresh --misfire run_all --catchup-limit 10 --jitter none",
     "rota update 0199c1d2-7b31-7c0e --at 2026-12-01T10:00:00+01:00",
-    "rota update nightly-refresh --queue reports",
+    "rota update nightly-refresh --queue reports --arg days=7",
     options={
         "job": argument("ID", "The job's id, a unique prefix of the id, its name or its key."),
         **DEFINITION,
         "name": text("The job's name, instead of ID.", "NAME"),
-        "args": text("New arguments, as a JSON object.", "JSON", callback=json_object),
+        "args": text("All new arguments, as a JSON object.", "JSON", callback=json_object),
+        "arg": repeated(
+            "A new value for one argument. It is JSON, unless the old one is text. Can be repeated.", "NAME=VALUE"
+        ),
         "queue": text("A new queue, from the next run on.", "QUEUE"),
         "version": count("Reject the change unless the job has this version. `rota show` prints it."),
         "run_now": flag("--run-now", "Also start an extra run now."),
@@ -219,6 +225,9 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
     if target is None or (job and name):
         raise UsageError("give one job: its id, a unique prefix of the id, its name or its key")
     change = {option: definition.pop(option) for option in ("args", "version", "run_now", "reason")}
+    if pairs := split_pairs(definition.pop("arg") or (), "--arg"):
+        stored = (client.get(target).job or {}).get("args", {})
+        change["arg"] = {name: _like(stored.get(name), value) for name, value in pairs.items()}
     values = given(definition)
     once: dict[str, Any] = {}
     if values.keys() & {"at", "after"}:
@@ -229,6 +238,13 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         advise_queue(queue, client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
     output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
+
+
+def _like(stored: object, typed: str) -> Any:
+    """The value that a user has typed. Text stays text, even if it looks like a number."""
+    with suppress(ValueError):
+        return typed if isinstance(stored, str) else json.loads(typed)
+    return typed
 
 
 def _edited(done: Edited) -> Iterator[str]:

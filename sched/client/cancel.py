@@ -19,6 +19,8 @@ from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
+from rota.sched.store.common.needs.graph import above, top_down
+from rota.sched.store.transaction import transaction
 from rota.sched.store.views import JOB_STATES, Filter
 
 if TYPE_CHECKING:
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.model.edits import Cancel
     from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Transaction
+    from rota.sched.store.transaction import Steps, Transaction
     from rota.sched.store.views import Page, Row, RowKind
 
 
@@ -129,13 +131,16 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             page: Page = yield store.find(kind, rest)
             rest = None if page.after is None else replace(rest, after=page.after)
             results = []
-            for row in [row for row in page.rows if _passes(row, which)]:
-                if row.get("job_id") in taken:  # the cancel of its job has included this run
+            rows = (yield _waiters_first(store, page.rows, which)) if kind == "job" and store.keeps_needs else page.rows
+            for row in [row for row in rows if _passes(row, which)]:
+                if row["id" if kind == "job" else "job_id"] in taken:  # the cancel of a job includes its runs
                     continue
                 target = row["id"] if kind == "job" else f"{row['job_id']}@{row['scheduled_for']}"
                 full = len(taken) == limit
                 with suppress(NotFound):  # it has ended, and its history is gone
-                    done: Cancelled = yield replace(cancel(target), dry=dry_run or full)
+                    done: Cancelled = yield replace(
+                        _if_it_matches(store, kind, row, which, cancel(target)), dry=dry_run or full
+                    )
                     if done.nothing:
                         results.append(done)
                     elif more := full:
@@ -147,6 +152,34 @@ def _walk(  # noqa: PLR0913 - the fields of the request
             if progress is not None and results:
                 progress(batches[-1])
     return replace(_total(batches), more=more)
+
+
+@transaction(reads=True)
+def _waiters_first(store: Any, rows: Sequence[Row], which: Filter) -> Steps[list[Row]]:
+    """Puts the jobs first that match, and wait for these. Otherwise the cancel of its members would start a job with `regardless`."""
+    edges = yield from above(store, [row["id"] for row in rows])
+    waiters = {edge.waiter for edge in edges}
+    first = []
+    for job in top_down((edge.waiter, edge.member) for edge in edges):
+        if job in waiters and which.job is None:
+            first += yield from store.rows("job", replace(which, job=job, page=None))
+    return [*first, *rows]
+
+
+def _if_it_matches(
+    store: Any, kind: RowKind, row: Row, which: Filter, cancel: Transaction[Cancelled]
+) -> Transaction[Cancelled]:
+    """Checks the filter again, because someone may have changed the job since its page was read."""
+
+    def steps() -> Steps[Cancelled]:
+        if kind == "job":
+            yield from store.lock_job(row["id"], None)
+        one = {"job": row["id"]} if kind == "job" else {"job": row["job_id"], "tick": row["scheduled_for"]}
+        if not (yield from store.rows(kind, replace(which, **one, page=None, after=None))):
+            return _total([])
+        return (yield from cancel.steps())
+
+    return cancel.with_steps(steps)
 
 
 def _passes(row: Row, which: Filter) -> bool:

@@ -13,6 +13,7 @@ from rota.sched.client.show import named
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
+from rota.sched.store.common.needs.graph import top_down
 from rota.sched.store.common.needs.submit import keeping_needs
 from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter
@@ -53,25 +54,39 @@ def cancelling_members(
 ) -> Plan[list[Cancelled]]:
     """Cancels a job, its members that have not ended, and theirs. After an interruption, the same request continues with the rest.
 
-    It also visits the members of a member that is already cancelled.
+    Each waiter comes before its members, whose end would start it if it has `regardless`. Members that are added meanwhile see the
+    cancel of the job, which comes first.
     """
-    able, done = keeping_needs(store), list[Any]()
-    target = yield _find(able, target, sender)
-    done += yield replace(_cancel_all([target], cancel), dry=dry_run)
-    todo, seen = [target], {target}
+    target = yield _find(keeping_needs(store), target, sender)
+    done: list[Cancelled] = yield replace(_cancel_all([target], cancel), dry=dry_run)
+    pairs = yield from _below(store, target)
+    alive = {member.job_id for _, member in pairs if member.state in {*OPEN, "dead"}}
+    ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in alive]
+    for n in range(0, len(ids), TOGETHER):
+        done += yield replace(_cancel_all(ids[n : n + TOGETHER], cancel), dry=dry_run)
+    return done
+
+
+def dead_below(store: Store, target: str) -> Plan[list[str]]:
+    """The dead members of a job, at all depths."""
+    pairs = yield from _below(store, (yield _find(keeping_needs(store), target, None)))
+    return list({member.job_id: None for _, member in pairs if member.state == "dead"})
+
+
+def _below(store: Store, job: str) -> Plan[list[tuple[str, BatchMember]]]:
+    """The members at all depths that have not succeeded, each with its waiter."""
+    able, found, todo, seen = keeping_needs(store), [], [job], {job}
     while todo:
-        job, after = todo.pop(), None
+        waiter, after = todo.pop(), None
         while True:
-            page, after = yield waiters.members(able, job, after, results=False)
-            new = [each for each in page if each.job_id not in seen and each.state in {*OPEN, "cancelled"}]
-            seen.update(each.job_id for each in new)
-            ids = [each.job_id for each in new if each.state in OPEN]
-            for n in range(0, len(ids), TOGETHER):
-                done += yield replace(_cancel_all(ids[n : n + TOGETHER], cancel), dry=dry_run)
-            todo += yield transaction(reads=True)(able.with_edges)([each.job_id for each in new])
+            page, after = yield waiters.members(able, waiter, after, results=False)
+            found += (left := [(waiter, each) for each in page if not each.succeeded])
+            new = {each.job_id for _, each in left} - seen
+            seen |= new
+            todo += yield transaction(reads=True)(able.with_edges)(sorted(new))
             if after is None:
                 break
-    return done
+    return found
 
 
 @transaction(reads=True)

@@ -18,6 +18,7 @@ from rota.sched.client.show import naming
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.filters import RUN_FILTERS, RunKeywords, checked
+from rota.sched.model.job import JobRef
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -71,9 +72,12 @@ def check_supported(store: Store, which: Mapping[str, Any]) -> None:
             raise UsageError(f"this store cannot select dead runs by {name}: list them with `rota dead`, and name them")
 
 
-def selecting(store: Store, names: Sequence[str | RunKey], which: Which, *, everything: bool) -> Plan[DeadFilter]:
+def selecting(
+    store: Store, given: Sequence[str | RunKey | JobRef], which: Which, *, everything: bool
+) -> Plan[DeadFilter]:
     """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs."""
     check_supported(store, which)
+    names = [name.id if isinstance(name, JobRef) else name for name in given]
     until = which.get("until")
     if until is not None and names and (yield from _only_jobs(store, names)):
         until, which = utc(until, "until"), {**which, "until": None}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.deprecation import warn_user
 from rota.sched.base.ids import RunKey
 from rota.sched.client import plans
 from rota.sched.client.apply import applying
@@ -157,6 +158,7 @@ class WriteMethods(Base):
         when: When | None = None,
         *,
         args: Mapping[str, Any] | None = None,
+        arg: Mapping[str, Any] | None = None,
         version: int | None = None,
         run_now: bool = False,
         by: str | None = None,
@@ -174,7 +176,9 @@ class WriteMethods(Base):
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
             when: a new schedule, which replaces the old one with all its policies. For a job that runs once, a new time.
-            args: new arguments, by name. Dates, UUIDs and other types are converted, as by `handler.call`.
+            args: all new arguments, by name. Dates, UUIDs and other types are converted, as by `handler.call`. Rota warns if that
+                drops a stored argument.
+            arg: new values for some arguments, by name. The others stay.
             version: the version that you based your change on, from `get`. If someone has changed the job since, the update
                 fails.
             run_now: also start an extra run now.
@@ -189,12 +193,20 @@ class WriteMethods(Base):
             NotFound: the job does not exist or has already ended.
             Conflict: the job has another version. The message says who changed it.
         """
-        args = by_name(args)
-        change = Update(self._by(by), reason, when=when, args=args, parts=parts, version=version, run_now=run_now)
+        args, arg = by_name(args), by_name(arg)
+        change = Update(
+            self._by(by), reason, when=when, args=args, arg=arg, parts=parts, version=version, run_now=run_now
+        )
         if connection is not None:
             edited: Edited = yield connection, self.store.borrowed_change(named(target), change)
-            return edited
-        return (yield from plans.surely(lambda _: self.store.change(named(target), change)))
+        else:
+            edited = yield from plans.surely(lambda _: self.store.change(named(target), change))
+        if edited.dropped:
+            warn_user(
+                f"the update of job {named(target)} has dropped the stored {', '.join(edited.dropped)}, because args replaces all "
+                "arguments: to keep the others, give arg (--arg NAME=VALUE)"
+            )
+        return edited
 
     @request
     def pause(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
@@ -252,7 +264,7 @@ class WriteMethods(Base):
     @request
     def backfill(  # noqa: PLR0913 - keywords
         self,
-        target: str,
+        target: str | JobRef,
         start: datetime | date | str,
         end: datetime | date | str,
         *,
@@ -269,7 +281,7 @@ class WriteMethods(Base):
         1,000 ticks, and does not wait for the runs. If the backfill is interrupted, the same call continues with the rest.
 
         Args:
-            target: the id, name or key of the schedule.
+            target: the result of `submit`, or the id, name or key of the schedule.
             start, end: the range, with both ends: aware datetimes, dates, or text. A date is that whole day in the schedule's zone.
             per_second: the rate at which the runs start. Default: all at once.
             unknown: also run ticks of which the store has no record. They may have run before.
@@ -282,7 +294,7 @@ class WriteMethods(Base):
             Refused: the job runs only once, or the range has unknown ticks. Then nothing has changed.
             UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
         """
-        how = Backfill(target, start, end, self.name, unknown=unknown, dry=dry_run)
+        how = Backfill(named(target), start, end, self.name, unknown=unknown, dry=dry_run)
         return (yield from backfilling(self.store, how, per_second, progress))
 
     @request
@@ -323,7 +335,7 @@ class WriteMethods(Base):
     @request
     def redrive(
         self,
-        *runs: str | RunKey,
+        *runs: str | RunKey | JobRef,
         everything: bool = False,
         args: Mapping[str, Any] | None = None,
         per_second: float | None = None,
@@ -364,7 +376,7 @@ class WriteMethods(Base):
     @request
     def discard(
         self,
-        *runs: str | RunKey,
+        *runs: str | RunKey | JobRef,
         everything: bool = False,
         reason: str | None = None,
         dry_run: bool = False,

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, Ty
 
 from rota.sched.base import storable
 from rota.sched.base.arguments import quoted
+from rota.sched.base.deprecation import warn_user
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.json_schema import as_json
@@ -182,6 +183,11 @@ def _check_limit(limit: object, handler: str, signature: inspect.Signature) -> N
         known = ", ".join([*signature.parameters, "tenant"])
         raise UsageError(
             f"handler {handler} has no argument {limit.key!r}, the key of limit {limit.name}: use one of {known}"
+        )
+    if limit.key == "tenant" and "tenant" in signature.parameters:
+        warn_user(
+            f"limit {limit.name} counts by the tenant of a job, not by the argument tenant of handler {handler}: submit each job "
+            "with tenant=..., or rename the argument and give its new name as the key"
         )
 
 

@@ -93,6 +93,8 @@ class Begins(NamedTuple):
 NO_RESULT = "null"
 """The result of a run that its handler's transaction has completed, until the handler returns. A result of None is no text at all."""
 
+WORKS_ON = "its handler works on after its timeout or cancel"
+"""The note in the progress of an attempt that has failed, but still counts for `overlap` and `running`."""
 SPOILED = "after_commit"
 """The key in an error that came after the run's completion had committed."""
 

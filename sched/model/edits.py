@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
+from rota.sched.base.storable import loads
 from rota.sched.model import request as requests
 from rota.sched.model.policy import OWN, Policy, given
 from rota.sched.timing.policies import warn_about
@@ -46,6 +47,7 @@ class Edited:
     runs: the number of ticks that were already due before the change and still run.
     skipped: the number of ranges of consecutive ticks that were already due and are skipped.
     run: the extra run that `run_now` added.
+    dropped: the names of the stored arguments that `args` has left out.
     """
 
     job_id: str
@@ -56,6 +58,7 @@ class Edited:
     runs: int = 0
     skipped: int = 0
     run: str | None = None
+    dropped: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +183,8 @@ class Update(Change[Edited]):
 
     when: a new schedule with all its policies, or a new time for a job that runs once.
     parts: new values for single fields of Schedule and Policy, and for `queue`. None restores the default.
-    args: new arguments.
+    args: all new arguments.
+    arg: new values for some arguments.
     version: the version of the job that this change was written for. None accepts any version.
     run_now: also start an extra run now.
     checked: the handler's own code has checked `args`. The workers may still have announced an older signature.
@@ -192,6 +196,7 @@ class Update(Change[Edited]):
     version: int | None = None
     run_now: bool = False
     checked: bool = False
+    arg: Mapping[str, Any] | None = None
 
     def __post_init__(self) -> None:
         Change.__post_init__(self)
@@ -200,9 +205,12 @@ class Update(Change[Edited]):
         if self.version is not None:
             check_count(self.version, "version")
         check_flags(run_now=self.run_now)
-        if self.args is not None:
-            requests.args_text(self.args)
-        if self.when is None and not self.parts and self.args is None and not self.run_now:
+        if self.args is not None and self.arg is not None:
+            raise UsageError("args and arg: args replaces all arguments, and arg changes some, so give one of them")
+        for values in (self.args, self.arg):
+            if values is not None:
+                requests.args_text(values)
+        if self.when is None and not self.parts and self.args is None and not self.arg and not self.run_now:
             raise UsageError("nothing to change: give a schedule, a policy, a queue, args or run_now")
 
 
@@ -258,9 +266,10 @@ class Definition:
 
 def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Definition:
     """Returns the definition of a job after an update at `now`. Raises UsageError if the update is impossible."""
+    args = {**loads(old.args), **update.arg} if update.arg else update.args
     new = replace(
         old,
-        args=old.args if update.args is None else requests.args_text(update.args),
+        args=old.args if args is None else requests.args_text(args),
         queue=update.parts.get("queue", old.queue),
         when=_revised_when(short(job_id), old.when, update, now),
         policy=_revised_policy(old.policy, update.parts),

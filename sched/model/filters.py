@@ -18,6 +18,7 @@ from rota.sched.base.arguments import check_filled, check_storable, check_text, 
 from rota.sched.base.durations import utc
 from rota.sched.base.errors import UsageError
 from rota.sched.base.storable import as_text
+from rota.sched.model.job import JobRef
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
@@ -147,6 +148,8 @@ def checked(keywords: Mapping[str, Any], known: Collection[str] = tuple(RUN_FILT
         raise UsageError(f"unknown filter {min(unknown)!r}: use {', '.join(known)}")
     checks = {"text": _text, "time": utc, "pairs": _pairs, "flag": _flag}
     given = {name: value for name, value in keywords.items() if value is not None and name in _FIELDS}
+    if isinstance(given.get("job"), JobRef):
+        given["job"] = given["job"].id
     return {_FIELDS[name]: checks[RUN_FILTERS[name].form](value, name) for name, value in given.items()}  # type: ignore[operator]
 
 

@@ -19,11 +19,12 @@ META_LIMIT = 4096
 
 
 class Inheritance(NamedTuple):
-    """What a run hands to the jobs that it submits. `meta` and `dead` are those of its policy."""
+    """What a run hands to the jobs that it submits. `meta`, `dead` and `dead_handler` are those of its policy."""
 
     tenant: str | None
     meta: Mapping[str, Any] | None
-    dead: str | None
+    dead: str | None = None
+    dead_handler: str | None = None
 
 
 INHERITANCE: ContextVar[Inheritance | None] = ContextVar("inheritance", default=None)

@@ -159,7 +159,7 @@ SUBMITTED = {
     "policy": "jsonb",
 }
 """The fields of `NewJob` that its runs have, too, with their types in Postgres. docs/contributing/changes.md shows how to add one."""
-INHERITED = {**SUBMITTED, "app": "text", "predecessor": "uuid", "reported_death": "text"}
+INHERITED = {**SUBMITTED, "app": "text", "predecessor": "uuid", "reported_death": "text", "reported_handler": "text"}
 """The columns that a job hands to its runs, and fields of `Run`. Dead runs keep them. The statements of both stores derive from this."""
 INHERITED_BY_HISTORY = tuple(name for name in SUBMITTED if name != "policy")
 """Those that history keeps, too. A run that has ended needs no policy."""

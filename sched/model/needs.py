@@ -36,12 +36,18 @@ _NEEDS, _THROUGH = "it needs job ", ", which cannot run, because "
 
 
 class Edge(NamedTuple):
-    """place: the position of the member in `needs`. regardless: the waiter runs whatever the outcome is."""
+    """Ties a waiter to a member.
+
+    place: the position of the member in `needs`.
+    regardless: the waiter runs whatever the outcome is.
+    own: the member was stored for the waiter, and has no key by which others could name it.
+    """
 
     waiter: str
     place: int
     member: str
     regardless: bool
+    own: bool = False
 
 
 class OpenEdge(NamedTuple):

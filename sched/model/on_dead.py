@@ -63,7 +63,7 @@ def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str
     """Returns the `handler`, `queue` and `parameter` for the death of a run. None if its app has no `on_dead` for it.
 
     The run's app is the one that has announced its handler, or else the one that serves its queue. The `on_dead` of the handler
-    comes before that of the app, which stands in the rows of the app's latest announcement.
+    comes before that of the app, unless the app's latest announcement lacks it. That of the app stands in the rows of this announcement.
     """
     related = [row for row in rows if row.name == handler or queue in row.queues]
     if not related:
@@ -71,13 +71,18 @@ def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str
     first = max(related, key=lambda row: (row.name == handler, queue in row.queues, row.seen_at))
     own = first.options.get("on_dead", {}).get("own") if first.name == handler else None
     of_app = sorted((row for row in rows if row.app == first.app), key=lambda row: row.seen_at, reverse=True)
-    latest = (row.options.get("on_dead", {}).get("app") for row in of_app if row.seen_at > of_app[0].seen_at - TOGETHER)
-    return own or next(filter(None, latest), None)
+    current = [row for row in of_app if row.seen_at > of_app[0].seen_at - TOGETHER]
+    gone = own and all(row.name != own["handler"] for row in current)
+    of_all = next(filter(None, (row.options.get("on_dead", {}).get("app") for row in current)), None)
+    return (of_all or own) if gone else (own or of_all)
 
 
-def job_for(run: Run, rows: Sequence[Announced]) -> NewJob | None:
-    """Returns the job that reports the death of a run. None if there is no handler for it, or the run itself stems from a death."""
-    if run.reported_death is not None or (to := reaction(run.handler, run.queue, rows)) is None:
+def job_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> NewJob | None:
+    """Returns the job that reports the death of a run. None if there is no handler for it, or the run itself stems from a death.
+
+    recovered: the run that `run.reported_death` names has succeeded, or its history is gone. The death is a new one then.
+    """
+    if (run.reported_death is not None and not recovered) or (to := reaction(run.handler, run.queue, rows)) is None:
         return None
     policy = json.loads(run.policy or "{}")
     error = json.loads(run.errors or "[]")[-1:] or [{}]
@@ -91,6 +96,10 @@ def job_for(run: Run, rows: Sequence[Announced]) -> NewJob | None:
         "traceback": error[0].get("traceback"),
     }
     dead = f'{{"args":{run.args},{json.dumps(fields, ensure_ascii=False)[1:]}'  # the text keeps each number as it is
-    own = Policy(**given({"meta": policy.get("meta"), "trace": checked(policy.get("trace"))}), dead=str(run.key))
+    own = Policy(
+        **given({"meta": policy.get("meta"), "trace": checked(policy.get("trace"))}),
+        dead=str(run.key),
+        dead_handler=run.handler,
+    )
     args = f"{{{json.dumps(to['parameter'])}:{dead}}}"
     return NewJob(new_job_id(), to["queue"], to["handler"], args, Once(), "", run.tenant, policy=own)

@@ -23,7 +23,13 @@ NUMBERS = ("attempts", "base", "cap", "retry_for")
 """The fields of a Retry that can be written as JSON."""
 OWN = ("retry", "timeout", "expires", "expect")
 """The fields of a Policy that are options of a submit."""
-TIES = {"app": "app", "needs": "needs", "after": "predecessor", "dead": "reported_death"}
+TIES = {
+    "app": "app",
+    "needs": "needs",
+    "after": "predecessor",
+    "dead": "reported_death",
+    "dead_handler": "reported_handler",
+}
 """The fields of a Policy that tie a job to something else, each with the column in which a store keeps it.
 
 Requests and the rows for users have them in the policy. `to_columns` and `from_columns` convert between the two forms.
@@ -101,7 +107,9 @@ class Policy:
     app: the app whose code declares the schedule (`rota.sched.client.apply`).
     after: the job that had this one's key and was running. No run begins before it has ended (`rota.sched.store.common.on_conflict`).
     meta: context from the submitting code, such as a request id (`rota.sched.model.inheritance`).
-    dead: the run whose death has caused this job, directly or through other jobs. Its own death causes none (`rota.sched.model.on_dead`).
+    dead: the run whose death has caused this job, directly or through other jobs. Its own death causes none, unless that run
+        has succeeded (`rota.sched.model.on_dead`).
+    dead_handler: the handler of that run. A run of this handler hands on itself as `dead`, so a restarted loop is reported again.
     needs: `success` or `end`, of all its members. Only a job that still waits for them has this (`rota.sched.model.needs`).
     """
 
@@ -115,6 +123,7 @@ class Policy:
     meta: Mapping[str, Any] | None = None
     dead: str | None = None
     needs: str | None = None
+    dead_handler: str | None = None
 
     def __bool__(self) -> bool:
         return self is not NO_POLICY and self != NO_POLICY

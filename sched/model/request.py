@@ -133,7 +133,9 @@ def _with_context(own: Policy, call: Call, when: When, meta: object) -> Policy:
             raise UsageError(f"meta {quoted(meta)} is for jobs that run once: give a schedule such values as arguments")
         return own
     inherited = INHERITANCE.get()
-    context = given({"trace": current(), "meta": carried(call, meta), "dead": inherited and inherited.dead})
+    context = given({"trace": current(), "meta": carried(call, meta)})
+    if inherited and inherited.dead:
+        context |= {"dead": inherited.dead, "dead_handler": inherited.dead_handler}
     return replace(own, **context) if context else own
 
 

@@ -53,7 +53,7 @@ class Run(NamedTuple):
     backfill: who has backfilled the tick, and why it was missed.
     paused_by, paused_reason, paused_at: the pause of a held run whose job has no row.
     goes_on: as in `End`.
-    app, predecessor, reported_death: see TIES in `rota.sched.model.policy`.
+    app, predecessor, reported_death, reported_handler: see TIES in `rota.sched.model.policy`.
     """
 
     job_id: str
@@ -100,6 +100,7 @@ class Run(NamedTuple):
     app: str | None = None
     predecessor: str | None = None
     reported_death: str | None = None
+    reported_handler: str | None = None
 
     @property
     def key(self) -> RunKey:
@@ -269,10 +270,10 @@ class Run(NamedTuple):
         return self.ended("expired", f"expired: it could not begin within {seconds:.15g} s of its due time", now)
 
     def cancelled(self, why: str, now: str, *, running: bool) -> Run:
-        """A user cancels the run. With `running`, a running one gets a stop request. Otherwise it continues."""
+        """A user cancels the run. A running one gets no further attempt, and with `running` a stop request."""
         if is_pending(self.live_state) or not self.live:
             return self.ended("cancelled", why, now)
-        return self._replace(cancel_requested=True, cancel_reason=self.cancel_reason or why) if running else self
+        return self._replace(cancel_requested=self.cancel_requested or running, cancel_reason=self.cancel_reason or why)
 
     # Recovery.
 

@@ -172,6 +172,8 @@ class Waiters:
         """
         ended = [edge for edge in found if edge.ended]
         done = self._tell(await self._link.run(edges.settle(self._store, ended))) if ended else edges.Settled()
+        if dead := edges.blocking(found):
+            self._tell(await self._link.run(edges.unblock(self._store, dead)))
         soonest: dict[str, float] = {}
         for edge in found:
             if (seconds := 0.0 if edge.ended else edge.seconds) is not None:

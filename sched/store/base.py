@@ -20,7 +20,6 @@ from rota.sched.store.common.limits.find_turns import Looking
 from rota.sched.store.common.limits.pauses import Pausing, change_circuit, resume_keys
 from rota.sched.store.common.limits.renew_gates import Progress
 from rota.sched.store.common.needs.waiters import Waiting, progress
-from rota.sched.store.common.on_conflict import Keys
 from rota.sched.store.common.overdue import Watching
 from rota.sched.store.common.redrive import Burying
 from rota.sched.store.optional import Capabilities
@@ -138,7 +137,7 @@ class BaseStore(Capabilities):
         return JobView(job_id, jobs[0] if jobs else None, runs, dead, history, needs)
 
 
-class AllStatements(Statements, Looking, Declaring, Burying, Keys, Waiting, Watching, Protocol):
+class AllStatements(Statements, Looking, Declaring, Burying, Waiting, Watching, Protocol):
     """The statements for all rules in `common`."""
 
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.backfill import Fill, Recorded
+    from rota.sched.model.job import NewJob
     from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.store.user_writes import Patience, Write
@@ -84,6 +85,23 @@ class EarlyRetries(Protocol):
         raise UsageError(
             "this store cannot start a retry early: wait for it, or cancel the run and submit its job again"
         )
+
+
+class FormerKeys(Protocol):
+    """The keys that `on_conflict="keep"` has taken from dead jobs. Without them, a redriven job can run beside the next one of its key."""
+
+    def note_former(self, job: NewJob, former: str) -> Steps[None]:
+        """If job `former` is dead, stores that it has had the locked key of a new job, for as long as it is there."""
+        yield from ()
+
+    def lock_former_keys(self, ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
+        """Locks the keys that these jobs have lost. Returns for each a value that identifies the key, and the job that has it now."""
+        yield from ()
+        return {}
+
+    def give_key_back(self, job_id: str) -> Steps[None]:
+        """Gives a job its locked former key. It becomes the former key of the job that has it."""
+        yield from ()
 
 
 class ListHints(Protocol):
@@ -319,6 +337,7 @@ class Capabilities(
     MemberFigures,
     SideEffects,
     Events,
+    FormerKeys,
     SqlConnections,
     Protocol,
 ):

@@ -93,6 +93,7 @@ def refused(client):
         "backfill": lambda: client.backfill("ended", SECOND, SECOND, unknown=True),
         "redrive": lambda: client.redrive("dead"),
         "replace": lambda: client.submit(work.call("lost"), key="document", on_conflict="replace"),
+        "start a waiter": lambda: client.update(next(iter(client.jobs(arg={"tag": "waiter"})))["id"], after("0s")),
         "resume": lambda: client.resume(paused["job_id"]),
     }
     done = []

@@ -113,6 +113,8 @@ def test_changes_pauses_and_triggers_of_a_schedule_are_shown(rota):
         True,
     )
     assert rota("update", "nightly", "--args", '{"m": 1}').exit_code == 2
+    assert rota("update", "nightly", "--arg", "m=1").exit_code == 2
+    assert rota("update", "nightly", "--arg", "n=2").output.startswith("nightly: nothing to change")
     assert rota("update", "nightly").exit_code == 2
     refused = rota(*submit, "--cron", "0 3 * * *")
     assert (refused.exit_code, "rota update nightly" in refused.output) == (1, True)

@@ -897,7 +897,7 @@ MUTATIONS = (
     Mutation(
         "a-replaced-job-begins-again",
         0,
-        (Edit(WORKING, "or not ({IS_REPLACED}))", "or true)"),),
+        (Edit(WORKING, "or not ({IS_STOPPED}))", "or true)"),),
         (CONFORMANCE + "test_a_redrive_does_not_bring_a_replaced_job_back",),
     ),
     Mutation(
@@ -1287,7 +1287,7 @@ MUTATIONS = (
     Mutation(
         "deaths-loop",
         0,
-        (Edit("sched/model/request.py", '"dead": inherited and inherited.dead', '"dead": None'),),
+        (Edit("sched/model/request.py", "if inherited and inherited.dead:", "if False:"),),
         ("tests/unit/test_on_dead.py::test_neither_the_job_for_a_death_nor_its_children_cause_another",),
     ),
     Mutation(
@@ -1383,5 +1383,73 @@ MUTATIONS = (
         0,
         (Edit("sched/store/postgres/upkeep/overdue.py", " and backfill is null", ""),),
         (CONFORMANCE + "test_a_backfilled_success_does_not_satisfy_expect_even_after_a_redrive",),
+    ),
+    Mutation(
+        "retry-after-a-cancel",
+        0,
+        (Edit("sched/store/postgres/jobs/changes.py", "from seen where spared union", "from seen where false union"),),
+        ("tests/store/test_one_gate.py::test_after_a_cancel_no_further_attempt_begins",),
+    ),
+    Mutation(
+        "redrive-ignores-the-key",
+        0,
+        (Edit("sched/store/common/redrive.py", "if going[its_key] != key.job_id:", "if False:"),),
+        ("tests/store/test_one_gate.py::test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives",),
+    ),
+    Mutation(
+        "backfill-ignores-the-pause",
+        0,
+        (Edit("sched/store/postgres/jobs/held.py", " or r.backfill is not null)", ")"),),
+        ("tests/store/test_one_gate.py::test_the_backfill_of_a_paused_schedule_waits_for_the_resume",),
+    ),
+    Mutation(
+        "unserved-queue-keeps-its-slots",
+        0,
+        (
+            Edit(
+                "sched/store/common/limits/find_turns.py",
+                "idle = known.in_the_way(slots, heads, limits, now)",
+                "idle = []",
+            ),
+        ),
+        ("tests/store/test_one_gate.py::test_a_queue_without_workers_gives_its_slots_back_until_it_has_one",),
+    ),
+    Mutation(
+        "rate-counts-from-the-publish",
+        0,
+        (Edit("sched/model/limits/gauge.py", "max(SLACK, 1 / rate)", "SLACK"),),
+        ("tests/store/test_one_gate.py::test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker",),
+    ),
+    Mutation(
+        "shared-limit-ignores-weights",
+        0,
+        (Edit("sched/model/limits/admission.py", "line.weights = weights or {}", "line.weights = {}"),),
+        ("tests/store/test_one_gate.py::test_under_a_shared_limit_queues_get_their_turns_by_weight",),
+    ),
+    Mutation(
+        "stuck-thread-gives-up-its-slot",
+        0,
+        (Edit("workers/pipeline.py", "if attempt.given_up and attempt.run.limited:", "if False:"),),
+        (
+            "tests/unit/test_pipeline.py::test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not_in_the_worker",
+        ),
+    ),
+    Mutation(
+        "cancel-takes-members-first",
+        0,
+        (Edit("sched/client/cancel.py", "return [*first, *rows]", "return [*rows]"),),
+        (CONFORMANCE + "test_a_cancel_by_filter_takes_a_job_before_its_members",),
+    ),
+    Mutation(
+        "cancel-stops-one-level",
+        0,
+        (Edit("sched/store/common/needs/graph.py", "            over.add(job)", "            pass"),),
+        (CONFORMANCE + "test_a_batch_stops_growing_at_every_depth_after_its_cancel",),
+    ),
+    Mutation(
+        "replace-spares-members",
+        0,
+        (Edit("sched/store/common/on_conflict.py", "for part in parts:", "for part in ():"),),
+        (CONFORMANCE + "test_a_replacement_ends_the_members_that_exist_only_for_the_batch",),
     ),
 )

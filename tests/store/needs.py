@@ -10,6 +10,7 @@ import pytest
 from rota.sched.base.errors import Conflict, NotFound, Refused, ResultLost, RunFailed
 from rota.sched.base.ids import new_job_id
 from rota.sched.client.client import Client
+from rota.sched.client.members import dead_below
 from rota.sched.model.access import Right
 from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.job import Call
@@ -53,8 +54,11 @@ class Batches:
         return self.client.submit(_call("last"), needs=members, **options).id
 
     def sweep(self) -> None:
-        if ended := [edge for edge in self.house.run(waiters.scan(self.store, waiters.START)) if edge.ended]:
+        found = self.house.run(waiters.scan(self.store, waiters.START))
+        if ended := [edge for edge in found if edge.ended]:
             self.house.run(waiters.settle(self.store, ended))
+        if dead := waiters.blocking(found):
+            self.house.run(waiters.unblock(self.store, dead))
 
     def start(self) -> list[str]:
         """Sweeps, and begins all that is due. Returns the handlers."""
@@ -188,6 +192,80 @@ def test_regardless_runs_the_job_after_any_outcome_but_waits_for_a_redriven_memb
     assert (a.state, a.reason, b.result, c.state, d.succeeded) == ("dead", "it failed", 7, "cancelled", True)
     with pytest.raises(RunFailed, match="not needed"):
         _ = c.result
+
+
+def test_regardless_runs_the_job_after_a_death_at_any_depth(batches: Batches) -> None:
+    inner = Submission(_call("merge"), needs=[Submission(_call("part"), needs=[_call("a"), _call("b")])])
+    last = batches.submit(inner, "c", regardless=True)
+    batches.start()
+    batches.end("a", "dead")
+    for name in "bc":
+        assert batches.start() == []
+        batches.end(name)
+    assert batches.start() == ["last"]
+    merge, _ = batches.client.members(last)
+    assert (merge.state, merge.reason) == ("dead", f"it needs job {batches.id_of('a')}, which is dead")
+    assert batches.client._do(dead_below(batches.store, last)) == [merge.job_id, batches.id_of("a")]
+    batches.client.redrive(batches.id_of("a"))
+    for name in ("a", "part", "merge"):
+        assert batches.start() == [name]
+        batches.end(name)
+
+
+def test_the_last_outcome_of_a_redriven_member_is_noted(batches: Batches) -> None:
+    last = batches.submit("a", "b", regardless=True)
+    batches.start()
+    batches.end("a", "dead")
+    batches.sweep()
+    batches.client.redrive(batches.id_of("a"))
+    assert len(batches.house.run(waiters.poll(batches.store, [last], 5))) == 2
+
+
+def test_a_cancel_reaches_all_waiting_jobs_without_a_scheduler(batches: Batches) -> None:
+    member = batches.client.submit(_call("a"), after("1h")).id
+    last = batches.submit(batches.submit("b", member))
+    batches.client.cancel(member, reason="over")
+    assert batches.reason(last).endswith(f"it needs job {member}, which was cancelled by ann: over")
+
+
+def test_a_cancel_by_filter_takes_a_job_before_its_members(batches: Batches, monkeypatch: Any) -> None:
+    monkeypatch.setattr("rota.sched.client.cancel.PORTION", 1)
+    batches.submit(*(Submission(_call("a"), after("1h")) for _ in range(2)), regardless=True)
+    started: list[str] = []
+    done = batches.client.cancel(everything=True, progress=lambda _: started.extend(batches.start()))
+    assert (started, len(done.targets)) == ([], 3)
+
+
+def test_a_batch_stops_growing_at_every_depth_after_its_cancel(batches: Batches) -> None:
+    last = batches.submit(Submission(_call("merge"), needs=[_call("a")]))
+    batches.start()
+    batches.client.cancel(last)
+    batches.add("a", "b")
+    assert batches.start() == []
+
+
+def test_a_batch_that_exists_for_its_own_sake_grows_although_a_job_that_needed_it_is_cancelled(
+    batches: Batches,
+) -> None:
+    batches.client.cancel(batches.submit(batches.submit("a")))
+    batches.start()
+    batches.add("a", "b")
+    assert batches.start() == ["b"]
+
+
+def test_a_replacement_ends_the_members_that_exist_only_for_the_batch(batches: Batches) -> None:
+    stored = batches.client.submit(_call("stored"), after("1h")).id
+    later = [Submission(_call(name), after("1h")) for name in ("own", "shared")]
+    keyed = Submission(_call("keyed"), after("1h"), key="its own")
+    old = batches.submit(Submission(_call("merge"), needs=[_call("a"), _call("b")]), *later, stored, keyed, key="k")
+    batches.client.submit(_call("other"), needs=[list(batches.client.members(old))[2].job_id])
+    batches.start()
+    batches.end("b", "dead")
+    batches.submit("c", key="k", on_conflict="replace")
+    assert batches.states(old) == ["cancelled", "cancelled", "scheduled", "scheduled", "scheduled"]
+    batches.end("a", "retry", redispatch=True)
+    batches.client.redrive(batches.id_of("b"))
+    assert batches.start() == ["c"]
 
 
 def test_a_redriven_member_is_shown_and_cancelled_although_its_death_was_noted(batches: Batches) -> None:
@@ -446,7 +524,7 @@ def test_the_counts_of_a_large_batch_are_those_of_its_members(batches: Batches) 
         house.job(id=f"{prefix}{n:012x}", handler=f"h{n}", when=after("1h") if n >= 50 else Once()) for n in range(60)
     ]
     house.submit(*jobs)
-    last = batches.submit(*(job.id for job in jobs[::2]))  # other jobs lie between its members
+    last = batches.submit(*(job.id for job in jobs[::2]), regardless=True)  # other jobs lie between its members
     batches.start()
     batches.end("h0 h1")
     batches.sweep()

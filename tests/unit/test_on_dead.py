@@ -1,7 +1,7 @@
 """Handlers that hear of deaths, in the sandbox. `conformance/on_dead.py` has the rules of the stores."""
 
 import pytest
-from rota import App, Context, DeadRun, NoRetry, Retry, UsageError, every
+from rota import App, Context, DeadRun, NoRetry, Retry, UsageError, after, every
 from rota.testing import Sandbox
 
 
@@ -52,6 +52,25 @@ def test_neither_the_job_for_a_death_nor_its_children_cause_another():
         assert [run.handler for run in sandbox.advance("1d")] == ["mail", "alert", "mail", "mail"]
         sandbox.client.redrive(handler="alert")
         assert [run.handler for run in sandbox.advance("1d")] == ["alert", "mail", "mail"]
+
+
+@pytest.mark.parametrize("way", ["submit", "follow"])
+def test_a_restarted_loop_is_reported_again_when_it_dies_after_a_success(way):
+    app, works = App("shop"), iter([False, True, True, False, False])
+
+    @app.handler
+    def poll(ctx: Context):
+        if not next(works):
+            raise NoRetry
+        getattr(ctx, way)(poll.call(), after("1m"))
+
+    @app.on_dead
+    def restart(ctx: Context, dead: DeadRun):
+        ctx.submit(poll.call())
+
+    with Sandbox(app) as sandbox:
+        poll.call().submit()
+        assert [run.handler for run in sandbox.advance("1d")] == ["poll", "restart", *["poll"] * 3, "restart", "poll"]
 
 
 def test_each_dead_tick_of_a_schedule_is_reported():

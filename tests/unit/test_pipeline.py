@@ -1,7 +1,9 @@
 """A run's path through a worker, step by step, with a scripted store and broker."""
 
 import asyncio
+import json
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from rota import NoRetry, Retry
@@ -11,7 +13,7 @@ from rota.sched.broker.topology import MAX_DELAY, delay_route
 from rota.sched.handlers.handler import Handler
 from rota.sched.member.settings import Settings
 from rota.sched.member.stats import Stats
-from rota.sched.model.attempts import Begins, Standing
+from rota.sched.model.attempts import WORKS_ON, Begins, Standing
 from rota.workers import pipeline as module
 from rota.workers.attempts import slots
 from rota.workers.inbox import messages
@@ -91,6 +93,26 @@ def clock(monkeypatch):
 
 
 # From a message to a running handler.
+
+
+@pytest.mark.parametrize("until", ["its handler ends", "its limit goes", "a drain"])
+async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not_in_the_worker(until):
+    bench = Bench()
+    pipeline, attempt = bench.pipeline, bench.attempt
+    attempt.run, attempt.given_up = attempt.run._replace(limited=True), True
+    bench.run(attempt)
+    pipeline.executor.stuck, pipeline.end_link = {attempt}, SimpleNamespace(run=AsyncMock(return_value=True))
+    pipeline._judge([(attempt, attempt.end("retry"), None)])
+    await pipeline.end_stuck()
+    assert (pipeline._outbox, pipeline.slots.room(), json.loads(attempt.progress)["note"]) == ([], 4, WORKS_ON)
+    if until == "a drain":
+        pipeline.release([attempt])
+    elif until == "its limit goes":
+        pipeline.end_link.run.return_value = False
+    else:
+        pipeline.executor.stuck.clear()
+    await pipeline.end_stuck()
+    assert [end.kind for _, end in pipeline._outbox] == ["retry"]
 
 
 async def test_a_run_that_the_store_begins_is_executed():

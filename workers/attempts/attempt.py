@@ -170,7 +170,8 @@ class Attempt:
         tenant, policy, app = self.run.tenant, self.policy, self.handler.app
         if tenant is None and policy is NO_POLICY:
             return None
-        inherited = Inheritance(tenant if app and app.inherit_tenant else None, policy.meta, policy.dead)
+        dead = str(self.run.key) if policy.dead_handler == self.run.handler else policy.dead
+        inherited = Inheritance(tenant if app and app.inherit_tenant else None, policy.meta, dead, policy.dead_handler)
         return inherited if any(inherited) else None
 
     @property

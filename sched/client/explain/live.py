@@ -19,6 +19,7 @@ from rota.sched.client.explain.reasons import (
     time_text,
     unserved,
 )
+from rota.sched.model.attempts import WORKS_ON
 from rota.sched.model.limits.held import is_paused
 
 if TYPE_CHECKING:
@@ -150,6 +151,9 @@ def _running(run: Row, status: StatusView) -> Reason:
         text = f"{run_text(run)} began at {since}. Its worker {run['owner']} sends no heartbeats, so another one will run it again."
         return Reason("worker_gone", text, "rota status")
     where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
+    if isinstance(run.get("progress"), dict) and run["progress"].get("note") == WORKS_ON:
+        text = f"{run_text(run)} has failed, but {WORKS_ON}. It counts for overlap and limits until that ends, or {where} is restarted."
+        return Reason("running", text, "rota status")
     beat = f"Its last heartbeat came {rough_text(member['beat_s'])} ago."
     return Reason(
         "running", f"{run_text(run)} began at {since}, on {where}. {beat}", f"rota cancel {run_id(run)} --running"

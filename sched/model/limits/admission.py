@@ -102,6 +102,9 @@ class _Line:
     once: each key gets only one turn.
     """
 
+    weights: Mapping[str, int] = {}
+    """The weights of queues. With them, the queues of a key draw lots for each start. Otherwise the oldest run is first."""
+
     def __init__(self, turns: Iterable[Sequence[HeldGroup]], left: int = 0, *, once: bool = False) -> None:
         self._turns = deque(sorted(groups, key=lambda group: group.since) for groups in turns)
         self.left, self._once = left, once
@@ -114,7 +117,7 @@ class _Line:
         while self._turns:
             groups = self._turns[0]
             first = _opened(gauges, groups[0]) % len(groups)  # after each pause, a breaker probes with another group
-            for group in groups[first:] + groups[:first]:
+            for group in self._by_lot(groups[first:] + groups[:first]):
                 if held[group] and not wait_of(gauges, group):
                     name, key = turn_in(group.limits)
                     self.left = self._rest = (self._rest or gauges[name].limit.rule(key).get("weight", 1)) - 1
@@ -127,6 +130,12 @@ class _Line:
             self._turns.popleft()  # no slot becomes free during a plan
             self._rest = 0
         return None
+
+    def _by_lot(self, groups: list[HeldGroup]) -> list[HeldGroup]:
+        if not self.weights:
+            return groups
+        lots = {group.queue: random.expovariate(self.weights.get(group.queue, 1)) for group in groups}
+        return sorted(groups, key=lambda group: lots[group.queue])
 
 
 def _opened(gauges: Mapping[str, Gauge], group: HeldGroup) -> int:
@@ -205,6 +214,7 @@ def plan(  # noqa: PLR0913 - all that a look has read
     most: int,
     *,
     windows: Sequence[Window] = (),
+    weights: Mapping[str, int] | None = None,
 ) -> Turns:
     """Decides which held runs may start now, at most `most`. No group may belong to a job that has a published run."""
     slots, every = list(slots), [*groups, *(group for each in windows for group in (*each.groups, *each.spare))]
@@ -212,6 +222,8 @@ def plan(  # noqa: PLR0913 - all that a look has read
     gauges = made.gauges
     whole = {name: _whole_line(gauges[name], each) for name, each in _by(groups, lambda it: turn_in(it)[0]).items()}
     parts = {each.name: _window_line(gauges.get(each.name), each) for each in windows}
+    for line in (*whole.values(), *parts.values()):
+        line.weights = weights or {}
     made.serve([*whole.values(), *parts.values()], most)
     poor = [each for each in windows if parts[each.name].starts < each.enough]
     made.serve([_Line(_by(each.spare, turn_place).values()) for each in poor], most)

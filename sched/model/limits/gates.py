@@ -106,6 +106,10 @@ class StoredLimit:
             rules |= keys.get(name, {})
         return rules
 
+    def counts_running(self, key: str) -> bool:
+        """Whether a run with this key needs a slot."""
+        return any(self.rule(scope).get("running") is not None for scope in (None, key))
+
     def covers(self, queue: str, handler: str, tenant: str | None) -> bool:
         """Whether runs of this kind pass the limit."""
         if handler in self.handlers:

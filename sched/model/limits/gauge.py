@@ -101,13 +101,13 @@ class Gauge:
     def settle(self, held: Iterable[tuple[str, str]]) -> None:
         """Drops the rates of idle keys. If something else delays a start, its time is not saved up for later.
 
-        Runs that wait for a worker may all start at once, so they have used up the starts of the next moment. `held` has the queues
-        and keys of the runs that still wait.
+        Runs that wait for a worker may all start at any moment, so the next start counts from now. `held` has the queues and keys of
+        the runs that still wait.
         """
         later: dict[str, float] = {}
         for queue, scope in {(queue, scope) for queue, key in held for scope in (None, key)}:
             if rate := self._rules(scope).get("rate"):
-                at = round(self._time + SLACK * self._ahead(queue, scope, rate), 6)
+                at = round(self._time + max(SLACK, 1 / rate) * self._ahead(queue, scope, rate), 6)
                 later[_name(scope)] = min(at, later.get(_name(scope), at))
         known = {scope: at for scope, at in self._next.items() if at > max(self._time, later.get(scope, 0.0))}
         self.state.pop("next", None)

@@ -8,6 +8,8 @@ the end of that attempt. It stores two facts in tables of their own:
 
 - The job is replaced. The store begins no further attempt of it, and cancels its run as soon as that waits again.
 - The job is the *runner* of the key. Each new job of the key is held until that job has ended (`Policy.after`).
+
+With `keep`, a dead job loses its key to the next one. A redrive gives it back (`redrive.py`).
 """
 
 from __future__ import annotations
@@ -19,13 +21,15 @@ from rota.sched.base.ids import IdRange
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import JobRef, replacing
 from rota.sched.store.common.changes import Changing
+from rota.sched.store.common.needs.graph import Edges, parts_of, pass_on_end
+from rota.sched.store.optional import FormerKeys
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
     from rota.sched.store.transaction import Steps
 
 
-class Keys(Changing, Protocol):
+class Keys(Changing, Edges, FormerKeys, Protocol):
     """The statements that a store provides for `take_over`."""
 
     def lock_key(self, job: NewJob) -> Steps[str | None]:
@@ -82,6 +86,18 @@ def take_key(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | None
     return former if isinstance(former, JobRef) else None
 
 
+def _replace(store: Keys, known: str, replacement: str) -> Steps[None]:
+    """Cancels a job and the members that exist only for it. Neither a retry nor a redrive brings one of these back."""
+    parts, change = (yield from parts_of(store, known)) if store.keeps_needs else [], Cancel(*replacing(replacement))
+    yield from store.cancel(known, None, change)
+    for part in parts:
+        done = yield from store.cancel(part, None, change)
+        if not (done.job or done.runs) and (yield from store.is_there(part)):
+            yield from store.note_replaced(part, replacement)
+    if store.keeps_needs:
+        yield from pass_on_end(store, [known])
+
+
 def _free(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | str | None]:
     """Frees the key, and returns the id of the job that is replaced, if any. Returns a reference if the key stays taken."""
     if repeated and (yield from store.jobs_between(IdRange(job.id, job.id))):
@@ -92,6 +108,8 @@ def _free(store: Keys, job: NewJob, *, repeated: bool) -> Steps[JobRef | str | N
     if known == job.id or (job.on_conflict == "keep" and (yield from store.has_future(known))):
         return JobRef(known, duplicate=True)
     if job.on_conflict == "replace":
-        yield from store.cancel(known, None, Cancel(*replacing(job.id)))
+        yield from _replace(store, known, job.id)
+    else:
+        yield from store.note_former(job, known)
     yield from store.free_key(job)
     return known if job.on_conflict == "replace" else None

@@ -18,8 +18,9 @@ from rota.sched.handlers.signature import check_args
 from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
-from rota.sched.store.common.changes import Changing
 from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.needs.graph import after_death, pass_on_end
+from rota.sched.store.common.on_conflict import Keys
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -50,7 +51,7 @@ class DeadRow(NamedTuple):
     spoiled: bool = False
 
 
-class Burying(Changing, Protocol):
+class Burying(Keys, Protocol):
     """The statements that a store provides for redrives and discards."""
 
     def count_dead(self, which: DeadFilter) -> Steps[tuple[datetime, int]]:
@@ -98,7 +99,13 @@ def _take(
     rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
     misfits = yield from _misfits(store, {row.handler for row in rows}, args)
     _choose(rows, which, batch, misfits, alive=alive)
+    back = set() if alive else (yield from _one_of_each_key(store, batch))
     written = (yield from write(batch.runs)) if batch.runs else {}
+    for key in written.keys() & back:
+        yield from store.give_key_back(key.job_id)
+    if written and store.keeps_needs:
+        yield from after_death(store, ids := sorted({key.job_id for key in written}))
+        yield from pass_on_end(store, ids if alive else [])
     batch.left |= dict.fromkeys([key for key in batch.runs if key not in written], ELSEWHERE)
     batch.runs = [key for key in batch.runs if key in written]
     for key in keys:
@@ -107,6 +114,24 @@ def _take(
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
+
+
+def _one_of_each_key(store: Burying, batch: DeadResult) -> Steps[set[RunKey]]:
+    """Leaves the runs dead whose key belongs to another job that is alive, or is about to be. Returns those that get their key back."""
+    ids = {key.job_id for key in batch.runs}
+    lost = (yield from store.lock_former_keys(sorted(ids))) if ids else {}
+    going: dict[object, str | None] = {}
+    for key in [key for key in batch.runs if key.job_id in lost]:
+        its_key, holder = lost[key.job_id]
+        if its_key not in going:
+            busy = holder is not None and (holder in ids or (yield from store.has_future(holder)))
+            going[its_key] = holder if busy else key.job_id
+        if going[its_key] != key.job_id:
+            batch.left[key] = (
+                f"job {going[its_key]} has its key, and has not ended: redrive it after that job, or discard it"
+            )
+    batch.runs = [key for key in batch.runs if key not in batch.left]
+    return {key for key in batch.runs if key.job_id in lost}
 
 
 def _choose(

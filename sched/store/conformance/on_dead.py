@@ -13,7 +13,7 @@ from rota.sched.model.states import LOSSES_LIMIT
 from rota.sched.store.optional import OnDead, lacks
 
 if TYPE_CHECKING:
-    from rota.sched.model.attempts import Begun
+    from rota.sched.model.attempts import Begun, EndKind
     from rota.sched.store.conformance.testbed import House
     from rota.sched.store.views import Row
 
@@ -27,7 +27,8 @@ def _declare(house: House, *, name: str = "send", app: str = "shop", queue: str 
         for whose, handler in on_dead.items()
     }
     worker, row = house.join("worker"), HandlerRow(name, app, queue, {}, {"on_dead": to} if to else {})
-    house.run(house.store.declare(worker, [row], [queue]))
+    own = [HandlerRow(each, app, queue, {}, {}) for each in {on_dead.get("own", name)} - {name}]
+    house.run(house.store.declare(worker, [row, *own], [queue]))
     return worker
 
 
@@ -57,7 +58,7 @@ def test_each_death_stores_one_job_with_the_run_its_arguments_and_its_error(hous
         _kill(house, begun, '{"attempt": 1, "type": "KeyError", "message": "x", "traceback": "line 1"}')
     (report,), (dead,) = _reports(house), house.shown(begun.key.job_id).dead
     assert (report["handler"], report["queue"], report["tenant"]) == ("alert", "mail", "acme")
-    assert report["policy"] == {"dead": str(begun.key), "meta": own.meta}
+    assert report["policy"] == {"dead": str(begun.key), "dead_handler": "send", "meta": own.meta}
     assert report["args"]["dead"] == {
         **begun.key._asdict(),
         "handler": "send",
@@ -114,9 +115,26 @@ def test_the_on_dead_of_the_handler_comes_before_that_of_its_app_and_namesakes_d
     assert _death(house, queue="crm") == ["page"]
 
 
+def test_the_app_hears_of_a_death_if_a_deploy_has_removed_the_on_dead_of_the_handler(house: House) -> None:
+    house.run(house.store.leave(_declare(house, own="refund", whole="alert")))
+    house.bed.pass_time(60)
+    _declare(house, name="other", whole="alert")
+    assert _death(house) == ["alert"]
+
+
 def test_a_job_that_stems_from_a_death_causes_no_other(house: House) -> None:
     _declare(house, own="send", whole="send")
     assert _death(house, policy=Policy(dead="a run")) == []
+
+
+@pytest.mark.parametrize("kind", ["dead", "cancelled", "succeeded"])
+def test_a_job_that_stems_from_a_death_causes_another_only_after_a_success(house: House, kind: EndKind) -> None:
+    scheduler, worker = house.join(), _declare(house, own="alert")
+    house.submit(house.job(policy=Policy(dead="a run")))
+    (before,) = house.begin(worker, *house.claim(scheduler))
+    house.run(house.store.settle([End(before.key, before.fence, kind)]))
+    house.run(house.store.leave(scheduler))
+    assert _death(house, policy=Policy(dead=str(before.key))) == ["alert"] * (kind == "succeeded")
 
 
 def test_on_dead_counts_while_a_live_worker_declares_it(house: House) -> None:

@@ -119,6 +119,11 @@ IDLE, PENDING = state_that(is_idle), state_that(is_pending)
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""
 
+CANCELLED_FOR = (
+    "(select c.reason from rota.cancelled_run c where c.job_id = {0}.job_id and c.scheduled_for = {0}.scheduled_for)"
+)
+"""SQL for the reason of a cancel that has come during an attempt of a run. Null if there was none."""
+
 IS_SPOILED = f"""coalesce(errors @> '[{{"{SPOILED}": true}}]', false)"""
 """SQL for `Run.spoiled`."""
 

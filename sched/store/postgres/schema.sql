@@ -32,7 +32,8 @@ create table rota.job (
   app text,                                 -- the app whose code declares the schedule; `rota apply` changes only these
   needs text,                               -- success or end, while it waits for that of its members in the table `need`
   predecessor uuid,                         -- the running job that it has replaced; it does not begin before that has ended
-  reported_death text,                      -- the dead run whose on_dead has caused it; its own death calls no on_dead
+  reported_death text,                      -- the dead run whose on_dead has caused it; its own death calls on_dead only once that has succeeded
+  reported_handler text,                    -- the handler of that run; a later run of it gives its jobs itself as reported_death
   -- When it runs.
   schedule jsonb,                           -- null for one-off jobs
   scheduled_for timestamptz not null,       -- the nominal time of the next run
@@ -66,7 +67,7 @@ create index job_expect on rota.job (id) where policy ? 'expect';
 create index job_zone_data on rota.job (coalesce(zone_data, '')) where schedule ? 'cron' and schedule ? 'tz';
 create unique index job_name on rota.job (name) where name is not null;
 
--- Clients of every release send these four facts as a part of the policy. sched/model/policy.py has the same rule in `to_columns`.
+-- Clients of every release send these facts as a part of the policy. sched/model/policy.py has the same rule in `to_columns`.
 -- An older client's pause turns a held run into a job without them. A stable function still sees that run.
 create function rota.move_ties() returns trigger language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
 begin
@@ -80,7 +81,8 @@ begin
     new.needs := coalesce(new.policy ->> 'needs', new.needs);
     new.predecessor := coalesce((new.policy ->> 'after')::uuid, new.predecessor);
     new.reported_death := coalesce(new.policy ->> 'dead', new.reported_death);
-    new.policy := nullif(new.policy - '{app,needs,after,dead}'::text[], '{}');
+    new.reported_handler := coalesce(new.policy ->> 'dead_handler', new.reported_handler);
+    new.policy := nullif(new.policy - '{app,needs,after,dead,dead_handler}'::text[], '{}');
   end if;
   return new;
 end $$;
@@ -88,7 +90,7 @@ end $$;
 revoke execute on function rota.move_ties from public;
 
 create trigger move_ties before insert or update of policy on rota.job for each row
-when (new.policy ?| '{app,needs,after,dead}' or new.changes is not null) execute function rota.move_ties();
+when (new.policy ?| '{app,needs,after,dead,dead_handler}' or new.changes is not null) execute function rota.move_ties();
 
 create table rota.run (
   job_id uuid not null,
@@ -105,14 +107,16 @@ create table rota.run (
   app text,
   predecessor uuid,
   reported_death text,
+  reported_handler text,
   -- The claim.
   due_at timestamptz not null,
   claimed_at timestamptz not null,
   expires_at timestamptz,                   -- too late to begin from then on; null for no limit
   catchup boolean not null default false,   -- whether it was claimed late
   missed integer default 0,                 -- ticks skipped between the previous run and this one
-  limits text collate "C",                  -- a JSON array: the queue ("" while the run is paused), and each limit with its key. It is
-                                            -- text, so that an index orders equal ones together, and finds them by their start
+  limits text collate "C",                  -- a JSON array: the queue ("" while the run is paused), and each limit with its key; job:ID
+                                            -- is open while that job has no run under way. It is text,
+                                            -- so that an index orders equal ones together, and finds them by their start
   -- The message.
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held;
                                             -- null if it needs none
@@ -207,6 +211,7 @@ create table rota.dead (
   app text,
   predecessor uuid,
   reported_death text,
+  reported_handler text,
   due_at timestamptz not null,
   claimed_at timestamptz not null,
   catchup boolean not null default false,
@@ -265,6 +270,20 @@ create table rota.applied_schedule (        -- what `rota apply` remembers of a 
 create table rota.replaced_job (            -- jobs that `on_conflict="replace"` has replaced while they ran or were dead
   job_id uuid primary key,                  -- it gets no further attempt
   replacement uuid not null
+);
+
+create table rota.cancelled_run (           -- runs that were cancelled during an attempt; they get no further one
+  job_id uuid not null,                     -- an update of `run` would hold up that attempt, or make its transaction fail
+  scheduled_for timestamptz not null,
+  reason text not null,
+  primary key (job_id, scheduled_for)
+);
+
+create table rota.former_key (              -- keys that `on_conflict="keep"` has taken from dead jobs; a redrive gives them back
+  job_id uuid primary key,
+  scope text not null,
+  key text not null,
+  request text not null
 );
 
 create table rota.key_runner (              -- for a key, the job that was running when it was replaced; later jobs wait for it
@@ -362,7 +381,8 @@ create table rota.member (                  -- schedulers and workers
 create index member_live on rota.member (id) where state = 'live';
 create index member_ended on rota.member (ended_at) where state <> 'live';
 
-create table rota.duty (                    -- work for one scheduler at a time; the lock on the row is the lease
+create table rota.duty (                    -- work for one scheduler at a time; the lock on the row is the lease.
+                                            -- Handlers that add stored jobs as members update the row `edges`, one after the other
   name text primary key,
   ran_at timestamptz not null default to_timestamp(0),
   told jsonb,                               -- the results of its last round
@@ -448,20 +468,29 @@ declare
   tick constant text := to_char(new.scheduled_for at time zone 'utc', rfc3339);
   error constant jsonb := new.errors -> -1;
   its_app text;
+  lately timestamptz;
   target jsonb;
   job uuid;
+  earlier constant text[] := regexp_match(new.reported_death, '^([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})@([0-9T:.-]{26}Z)$');
 begin
+  if new.reported_death is not null and (earlier is null
+      or exists (select from rota.run where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz)
+      or exists (select from rota.dead where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz)
+      or exists (select from rota.history where job_id = earlier[1]::uuid and scheduled_for = earlier[2]::timestamptz
+        and outcome <> 'succeeded')) then
+    return null;
+  end if;
   select h.app, h.options -> 'on_dead' -> 'own' into its_app, target from rota.handler h where h.name = new.handler
   order by exists (select from rota.served s where s.queue = new.queue and s.app = h.app) desc, h.seen_at desc limit 1;
   if not found then
     select h.app into its_app from rota.served s join rota.handler h on h.app = s.app where s.queue = new.queue
     order by h.seen_at desc limit 1;
   end if;
-  if target is null then
-    select h.options -> 'on_dead' -> 'app' into target from rota.handler h
-    where h.app = its_app and h.options -> 'on_dead' ? 'app'
-      and h.seen_at > (select max(seen_at) from rota.handler where app = its_app) - interval '10 s'
-    order by h.seen_at desc limit 1;
+  select max(seen_at) - interval '10 s' into lately from rota.handler where app = its_app;
+  if not exists (select from rota.handler h where h.app = its_app and h.name = target ->> 'handler' and h.seen_at > lately) then
+    target := coalesce((
+      select h.options -> 'on_dead' -> 'app' from rota.handler h
+      where h.app = its_app and h.options -> 'on_dead' ? 'app' and h.seen_at > lately order by h.seen_at desc limit 1), target);
   end if;
   if target is null then
     return null;
@@ -469,7 +498,7 @@ begin
 
   job := encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())  -- a UUIDv7
     placing substring(int8send((extract(epoch from moment) * 1000)::bigint) from 3) from 1 for 6), 52, 1), 53, 1), 'hex');
-  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy, reported_death)
+  insert into rota.job (id, part, queue, handler, tenant, next_run_at, scheduled_for, created_at, args, policy, reported_death, reported_handler)
   values (job, get_byte(uuid_send(job), 15) & 63, target ->> 'queue', target ->> 'handler', new.tenant, moment, moment, moment,
     jsonb_build_object(target ->> 'parameter', jsonb_build_object(
       'job_id', new.job_id, 'scheduled_for', tick, 'handler', new.handler, 'queue', new.queue, 'tenant', new.tenant, 'args', new.args,
@@ -477,15 +506,14 @@ begin
       'redrives', coalesce(jsonb_array_length(new.lineage), 0),
       'error_type', error -> 'type', 'error_message', error -> 'message', 'traceback', error -> 'traceback')),
     (select jsonb_object_agg(e.key, e.value) from jsonb_each(new.policy) e where e.key in ('meta', 'trace')),
-    concat(new.job_id, '@', tick));
+    concat(new.job_id, '@', tick), new.handler);
   perform pg_notify('rota_wake', floor(extract(epoch from moment))::bigint::text);
   return null;
 end $$;
 
 revoke execute on function rota.react_to_death from public;
 
-create trigger on_dead after insert or update of fence on rota.dead for each row
-when (new.reported_death is null) execute function rota.react_to_death();
+create trigger on_dead after insert or update of fence on rota.dead for each row execute function rota.react_to_death();
 
 
 -- NEEDS
@@ -499,6 +527,7 @@ create table rota.need (                    -- one row for each waiting job and 
   reason text,                              -- this and the result are copies, because the waiter can outlast the member's history
   result jsonb,
   checked_at timestamptz,                   -- only in place 0: when housekeeping last found the waiter
+  own boolean,                              -- the member was stored for this waiter, without a key; a replacement cancels it, too
   primary key (waiter, place, member)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index need_open on rota.need (waiter, place, member) where outcome is null;
@@ -681,6 +710,6 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0402');
+insert into rota.migration values ('0403');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -94,6 +94,8 @@ class PostgresStore(Base):
     note_first = staticmethod(needs.note_first)
     still_open = staticmethod(needs.still_open)
     reopen = staticmethod(needs.reopen)
+    own_members = staticmethod(needs.own_members)
+    note_blocked = staticmethod(needs.note_blocked)
     release = staticmethod(needs.release)
     give_up = staticmethod(needs.give_up)
     member_rows = staticmethod(needs.member_rows)
@@ -129,6 +131,9 @@ class PostgresStore(Base):
     is_there = staticmethod(on_conflict.is_there)
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
+    note_former = staticmethod(on_conflict.note_former)
+    lock_former_keys = staticmethod(on_conflict.lock_former_keys)
+    give_key_back = staticmethod(on_conflict.give_key_back)
     runner = staticmethod(on_conflict.runner)
 
     jobs_named = staticmethod(find_job.jobs_named)

@@ -10,13 +10,13 @@ from __future__ import annotations
 from rota.sched.base.errors import NotMigrated
 from rota.sched.base.version import __version__
 
-LATEST = "0402"
+LATEST = "0403"
 """The last migration in this package."""
 
-REQUIRED = "0402"
+REQUIRED = "0403"
 """The last migration without which this code fails."""
 
-STOP = "0402"
+STOP = "0403"
 """The last migration that no earlier member can work with."""
 
 VERSION = "select version_num from rota.migration"

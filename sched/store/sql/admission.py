@@ -15,7 +15,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.sql.held import unless_paused
 from rota.sched.store.sql.limits import gates_of
-from rota.sched.store.sql.on_conflict import replacements, without_replaced
+from rota.sched.store.sql.on_conflict import replacements, without_stopped
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def free_jobs(store: Base, ids: Sequence[str]) -> Steps[set[str]]:
         yield from replacements(taken)
     ):  # their attempts may have ended before the replacement was committed
         runs = yield from store.lock_free_runs(_r.job_id.in_(replaced), _r.state.in_(states_that(is_pending)))
-        yield from store.write((yield from without_replaced(runs, (yield from store.now()))).values())
+        yield from store.write((yield from without_stopped(runs, (yield from store.now()))).values())
     # The next tick of these schedules is about to be claimed, and goes before backfilled runs.
     firing = {job.id for job in (yield Query(FREE_SCHEDULES.where(t.job.c.id.in_(ids))))}
     return {*ids} - locked - taken - firing

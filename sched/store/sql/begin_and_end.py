@@ -11,7 +11,7 @@ from rota.sched.model.attempts import Begins, End, Standing
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.limits import limits_of
-from rota.sched.store.sql.on_conflict import without_replaced
+from rota.sched.store.sql.on_conflict import without_stopped
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ def begin(
     yield from store.check_live(member)
     runs, locked = yield from store.free_runs_of([key for key, _ in refs])
     now = yield from store.now()
-    replaced = yield from without_replaced(runs.values(), now)
+    replaced = yield from without_stopped(runs.values(), now)
     runs |= replaced
     ready, late, unknown = [], [], []
     for key, dispatch in refs:
@@ -101,7 +101,7 @@ def _settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
             runs[end.key] = after
         elif end.kind not in {"completed", "pardon"}:
             refused.append(end.key)
-    runs |= yield from without_replaced(runs.values(), now)
+    runs |= yield from without_stopped(runs.values(), now)
     yield from store.write(run for key, run in runs.items() if run is not before[key])
     standings = yield from _standings([*refused, *locked], runs | locked, now)
     return standings | {key: standings[key]._replace(locked=True) for key in locked}

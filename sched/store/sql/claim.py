@@ -82,7 +82,7 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
     firing = firing or bool(turns.take) or bool((yield Query(FREE_SCHEDULES.where(_j.queue.in_(queues)))))
     later = min((seconds_between(now, at) for at in next_due.values()), default=POLL_SECONDS)
     wait = 0.0 if claims or firing or regating else min(POLL_SECONDS, turns.wait, max(later, 0.02))
-    return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing, caps)
+    return Claimed(sorted(run.to_dispatch() for run in runs), wait, firing or bool(turns.states), caps)
 
 
 @transaction()

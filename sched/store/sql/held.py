@@ -67,12 +67,12 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
 
 
 def unless_paused(admitted: Sequence[Run]) -> Steps[list[Run]]:
-    """Keeps the admitted runs of paused schedules held, and returns the others. Runs that users started during the pause go on.
+    """Keeps the admitted runs of paused schedules held, and returns the others. Triggers and redrives during the pause go on.
 
     A change that has locked the schedule may be a resume which has not seen the run. The run then only waits for another turn.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in admitted})))
-    stopped = {run.key: run for run in admitted if run.due_at < (since.get(run.job_id) or "")}
+    stopped = {run.key: run for run in admitted if (at := since.get(run.job_id)) and (run.due_at < at or run.backfill)}
     if stopped:
         locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
         sure = [run for run in stopped.values() if run.job_id in locked]

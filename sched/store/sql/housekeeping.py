@@ -60,7 +60,7 @@ def _forget(store: Base, keep: float, before: str) -> Steps[int]:
         yield from store.forget(gone)
     yield from _forget_keys(now)
     yield from _forget_checkpoints()
-    for table in (t.replaced_job, t.key_runner):
+    for table in (t.replaced_job, t.key_runner, t.former_key):
         yield from _forget_with_jobs(table)
     yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)
     yield Query(sa.delete(t.member).where(m.state != "live", m.ended_at < shifted(now, -MEMBER_SECONDS)))

@@ -36,7 +36,9 @@ _SCHEDULED = sa.select(sa.case((_j.paused, "paused"), else_="scheduled")).where(
 _STATE = sa.func.coalesce(_SCHEDULED, _of_run(_r.state), UNKNOWN)
 """The state or outcome of an edge's member. It is one statement, because a job moves between the tables."""
 _BOTH_RUN = sa.and_(*(sa.exists().where(_r.job_id == each, _r.ended_at.is_(None)) for each in (_e.waiter, _e.member)))
-_UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_BOTH_RUN))
+_WAITS = sa.exists().where(_j.id == _e.member, _j.needs.is_not(None))
+"""Such a member was noted as dead because of a death below it."""
+_UNDECIDED = sa.or_(_IS_OPEN, sa.and_(_e.outcome == "dead", _STATE != UNKNOWN, ~_BOTH_RUN, ~_WAITS))
 """A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again."""
 _SHOWN = sa.case((_UNDECIDED, _STATE), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
@@ -82,8 +84,13 @@ def unfit(ids: Sequence[str]) -> Steps[dict[str, str]]:
 
 
 def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
-    rows = yield from _by_ids(lambda ids: sa.select(*_KEY, _e.regardless).where(_e.member.in_(ids)), members)
+    rows = yield from _by_ids(lambda ids: sa.select(*_KEY, _e.regardless, _e.own).where(_e.member.in_(ids)), members)
     return [Edge(*row) for row in rows]
+
+
+def own_members(waiters: Sequence[str], most: int) -> Steps[list[str]]:  # noqa: ARG001 - it may read more
+    own = sa.select(_e.member).where(_e.own, sa.func.coalesce(_e.outcome, "dead") == "dead")
+    return [member for (member,) in (yield from _by_ids(lambda ids: own.where(_e.waiter.in_(ids)), waiters))]
 
 
 def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
@@ -160,6 +167,10 @@ def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
     if notes:
         yield Query(sa.update(t.need).where(_SAME, _IS_OPEN), notes)
     return len(notes), failures
+
+
+def note_blocked(edges: Sequence[OpenEdge], reason: str) -> Steps[None]:
+    yield Query(sa.update(t.need).where(_SAME), [{**_key(edge), "outcome": "dead", "reason": reason} for edge in edges])
 
 
 def note_first(store: Base, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:

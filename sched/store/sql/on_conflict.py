@@ -1,24 +1,28 @@
-"""`on_conflict` in the SQL store (`sched/store/common/on_conflict.py`). The runs of replaced jobs get no further attempt."""
+"""`on_conflict` in the SQL store (`sched/store/common/on_conflict.py`). Replaced jobs and cancelled runs get no further attempt."""
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
+from rota.sched.base.durations import shifted
 from rota.sched.model.edits import Cancel
-from rota.sched.model.job import NewJob, replacing
+from rota.sched.model.job import KEY_SECONDS, NewJob, replacing
 from rota.sched.model.states import is_pending
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from rota.sched.base.ids import RunKey
     from rota.sched.model.run import Run
+    from rota.sched.store.sql.base import Base
 
 LIVE_OR_DEAD = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
+_FORMER = sa.select(t.former_key).where(t.former_key.c.job_id.in_(KEYS))
 _MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(KEYS))
 
 
@@ -27,12 +31,14 @@ def replacements(jobs: Iterable[str]) -> Steps[dict[str, str]]:
     return dict((yield from in_portions(_MARKS, set(jobs))))
 
 
-def without_replaced(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:
-    """Those of these runs that wait for another attempt although their job is replaced, as cancelled runs. The caller writes them."""
+def without_stopped(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:
+    """Those of these runs that wait for another attempt after a cancel or a replacement, as cancelled runs. The caller writes them."""
     again = [run for run in runs if is_pending(run.live_state) and (run.begun_at or run.lineage)]
     by = yield from replacements(run.job_id for run in again)
     whys = {job_id: Cancel(*replacing(replacement)).why for job_id, replacement in by.items()}
-    return {run.key: run.ended("cancelled", whys[run.job_id], now) for run in again if run.job_id in whys}
+    return {
+        run.key: run.ended("cancelled", why, now) for run in again if (why := whys.get(run.job_id, run.cancel_reason))
+    }
 
 
 def lock_key(job: NewJob) -> Steps[str | None]:
@@ -61,6 +67,38 @@ def note_runner(job: NewJob, runner: str) -> Steps[None]:
 
 def runner(job: NewJob) -> Steps[str | None]:
     return _job_of(t.key_runner, t.runner_id(str(job.key), job.scope))
+
+
+def note_former(job: NewJob, former: str) -> Steps[None]:
+    if (yield from is_there(former)):
+        yield from _archive(str(key_of(job)))
+
+
+def lock_former_keys(ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
+    found: dict[str, tuple[object, str | None]] = {}
+    for job_id, key, _ in sorted((yield from in_portions(_FORMER, ids)), key=itemgetter(1)):
+        found[job_id] = key, (yield from _job_of(t.key, key))
+    return found
+
+
+def give_key_back(store: Base, job_id: str) -> Steps[None]:
+    ((_, key, request),) = yield from in_portions(_FORMER, [job_id])
+    yield Query(sa.delete(t.former_key).where(t.former_key.c.job_id == job_id))
+    yield from _archive(key)
+    yield Query(sa.delete(t.key).where(t.key.c.id == key))
+    yield Query(
+        sa.insert(t.key).values(
+            id=key, job_id=job_id, request=request, until=shifted((yield from store.now()), KEY_SECONDS)
+        )
+    )
+
+
+def _archive(key: str) -> Steps[None]:
+    rows = yield Query(
+        sa.select(t.key.c.job_id, t.key.c.id, t.key.c.request).where(t.key.c.id == key).with_for_update()
+    )
+    if rows and rows[0][0]:
+        yield Query(sa.insert(t.former_key).values(tuple(rows[0])))
 
 
 def _job_of(table: sa.Table, id_: str) -> Steps[str | None]:

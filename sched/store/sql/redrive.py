@@ -39,8 +39,12 @@ _RESPELLED = re.compile(r"[\[{]|-?\d+\.\d+$")
 
 def react(store: Base, dead: Sequence[Run]) -> Steps[None]:
     rows = yield from store.announced(None)
-    if jobs := [job_row(job, str(run.ended_at)) for run in dead if (job := job_for(run, rows))]:
-        yield Query(sa.insert(t.job), jobs)
+    for run in dead:
+        job_id, named, tick = (run.reported_death or "").partition("@")
+        before = sa.select(t.run.c.state).where(t.run.c.job_id == job_id, t.run.c.scheduled_for == tick)
+        recovered = bool(named) and not (yield Query(before.where(t.run.c.state != "succeeded")))
+        if job := job_for(run, rows, recovered=recovered):
+            yield Query(sa.insert(t.job), [job_row(job, str(run.ended_at))])
 
 
 @transaction()

@@ -106,6 +106,8 @@ class SqlStore(Base):
     note_first = needs.note_first
     still_open = staticmethod(needs.still_open)
     reopen = staticmethod(needs.reopen)
+    own_members = staticmethod(needs.own_members)
+    note_blocked = staticmethod(needs.note_blocked)
     release = needs.release
     give_up = needs.give_up
     member_rows = staticmethod(needs.member_rows)
@@ -146,6 +148,9 @@ class SqlStore(Base):
     is_there = staticmethod(on_conflict.is_there)
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
+    note_former = staticmethod(on_conflict.note_former)
+    lock_former_keys = staticmethod(on_conflict.lock_former_keys)
+    give_key_back = on_conflict.give_key_back
     runner = staticmethod(on_conflict.runner)
 
     claim = claim.claim

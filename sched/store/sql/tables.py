@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from rota.sched.model.access import Right
 
-VERSION = 4
+VERSION = 5
 """The version of the schema. Members refuse any other, so only a migration that they cannot work without changes it."""
 
 metadata = sa.MetaData()
@@ -42,7 +42,7 @@ _TYPES = {
     **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
-    **dict.fromkeys(("handler", "username"), sa.String(255)),
+    **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
     **dict.fromkeys(
         ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes", "rules"), _JSON
     ),
@@ -54,7 +54,8 @@ _TYPES = {
         sa.Integer(),
     ),
     **dict.fromkeys(
-        ("catchup", "cancel_requested", "paused", "recurring", "held", "regardless", "goes_on", "again"), sa.Boolean()
+        ("catchup", "cancel_requested", "paused", "recurring", "held", "regardless", "goes_on", "again", "own"),
+        sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
     "expect": sa.Double(),
@@ -132,11 +133,12 @@ job = _table(
         " (needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for)",
         "rota_upgrade_this_client_for_ties",
     ),
+    sa.CheckConstraint("needs is null or next_run_at = '9999-12-30T00:00:00.000000Z'", "rota_job_waits_for_others"),
 )
 """The future: jobs that have not ended. `ahead` has the first and the last tick that already ran before the clock was set back.
 
-A schedule is `held` while one of its runs has to end first. The check refuses two requests of older clients: they keep `needs`
-in `policy`, and they turn a held run into a job without its ties, and without a value for `missed`.
+A schedule is `held` while one of its runs has to end first. The checks refuse three requests of older clients: they keep `needs`
+in `policy`, they make a job due that waits for others, and they turn a held run into a job without its ties, and without a value for `missed`.
 """
 
 _RUN_REQUIRED = "state queue handler args due_at catchup dispatch audits attempt losses cancel_requested goes_on"
@@ -167,15 +169,16 @@ former_name = _table("former_name", "id", "job_id until")
 applied_schedule = _table("applied_schedule", "id", "memories")
 replaced_job = _table("replaced_job", "job_id", "replacement")
 key_runner = _table("key_runner", "id", "job_id")
+former_key = _table("former_key", "job_id", "id request")
 regating = _table("regating", "name", "again", "after_job after_tick")
-"""`sched/store/postgres/schema.sql` explains these six. Each `id` is a hash, which one of the functions above returns."""
+"""`sched/store/postgres/schema.sql` explains these seven. Each `id` is a hash, which one of the functions above returns."""
 expected = _table("expected", "job_id", "expect since", "overdue_at")
 """The schedules that have an `expect`, with the fields of an `Expected`."""
 need = _table(
     "need",
     "waiter place member",
     "regardless",
-    "outcome reason result checked_at",
+    "outcome reason result checked_at own",
     sa.Index("rota_need_open", "outcome", "waiter", "place", "member"),
     sa.Index("rota_need_member", "member"),
     sa.Index("rota_need_checked", "checked_at"),

@@ -28,6 +28,7 @@ def install() -> Steps[None]:
         t.key,
         t.replaced_job,
         t.key_runner,
+        t.former_key,
         t.former_name,
         t.applied_schedule,
         t.need,

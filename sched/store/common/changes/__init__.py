@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.base.ids import check_name, key_or_run
@@ -13,6 +13,7 @@ from rota.sched.store.common.changes.locked_job import LockedJob, note_declared,
 from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits.held import pause_runs, take_back
+from rota.sched.store.common.needs.graph import Edges, pass_on_end
 
 if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
@@ -51,7 +52,9 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
             yield from note_declared(store, job_id, row, cancelled=True)
     done = yield from store.cancel(job_id, tick, change)
     if done.nothing and not done.running and tick is None:
-        return (yield from store.cancel(job_id, tick, change))
+        done = yield from store.cancel(job_id, tick, change)
+    if (done.job or done.runs) and store.keeps_needs:
+        yield from pass_on_end(cast("Edges", store), [job_id])
     return done
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused, RotaError
 from rota.sched.base.ids import RunKey, short
+from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
 from rota.sched.model import edits
 from rota.sched.model.declared_schedules import Memory, memories, memories_text, owner, stored_schedule
@@ -224,6 +225,7 @@ class LockedJob:
             runs=len(settled.fire),
             skipped=len(settled.skipped),
             run=run,
+            dropped=tuple(name for name in self.row.args if change.args is not None and name not in change.args),
         )
 
     def _check_update(self, new: Definition, change: Update) -> Steps[None]:
@@ -232,10 +234,10 @@ class LockedJob:
         Does not check arguments if no worker has announced the handler, or if several apps have it.
         """
         old = self.old
-        if change.args is not None and not change.checked:
+        if (change.args is not None or change.arg) and not change.checked:
             row = (yield from self.store.known_handlers([new.handler])).get(new.handler)
             if row is not None and not row.rivals:
-                check_args(row.schema, change.args, new.handler)
+                check_args(row.schema, change.args or loads(new.args), new.handler)
         if change.sender is not None and (new.args, new.queue) != (old.args, old.queue):
             job = (change.sender.user, new.handler, new.queue, new.tenant)
             refusals = yield from self.store.unsubmittable([job])

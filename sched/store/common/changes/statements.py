@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.store.common.find_job import Finding
 from rota.sched.store.common.limits.held import Holding
-from rota.sched.store.optional import Declarations, MemberFigures
+from rota.sched.store.optional import Declarations, MemberFigures, Needs
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -61,14 +61,14 @@ class Paused(NamedTuple):
     reason: str | None = None
 
 
-class Changing(Finding, Holding, Declarations, MemberFigures, Protocol):
+class Changing(Finding, Holding, Declarations, Needs, MemberFigures, Protocol):
     """The statements that a store provides for `carry_out`."""
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
         """Cancels a job, or one of its runs.
 
-        Runs that have not begun end at once and get a row in history. Running runs get a stop request if `change.running` is set.
-        Otherwise they continue.
+        Runs that have not begun end at once and get a row in history. Running runs get no further attempt, and a stop request
+        if `change.running` is set.
         """
 
     def lock_job(self, job_id: str, sender: Sender | None) -> Steps[StoredJob | None]:

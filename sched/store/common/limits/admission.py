@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from rota.sched.model.limits.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
 from rota.sched.model.limits.circuit import key_row
 from rota.sched.model.limits.gates import JOB, SWEPT
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.store.common.limits.renew_gates import ChangingLimits, without_outdated
+from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
     from datetime import datetime
 
+    from rota.sched.base.ids import RunKey
     from rota.sched.model.limits import StoredLimit
     from rota.sched.model.limits.admission import Slot
     from rota.sched.store.common.limits.held import Holding
@@ -78,6 +80,16 @@ def next_turns(
         return Turns({}, {}, AGAIN)
     limits = yield from limits_of(store, (group.limits for group in ours))
     return plan(limits, (yield from store.occupied()), ours, now, most)
+
+
+@transaction(reads=True)
+def keeps_others_out(store: Any, run: RunKey) -> Steps[bool]:
+    """Whether a live run counts for `overlap`, or for the `running` of a limit."""
+    rows = yield from store.rows("run", Filter(job=run.job_id, tick=run.scheduled_for))
+    texts = [json.dumps(row["limits"]) for row in rows if row["limits"]]
+    known = yield from limits_of(store, texts)
+    gates = (gate for text in texts for gate in gates_in(text))
+    return any(name.startswith(JOB) or (name in known and known[name].counts_running(key)) for name, key in gates)
 
 
 def limits_in_use(store: Admitting) -> Steps[list[Row]]:

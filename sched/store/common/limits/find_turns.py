@@ -19,8 +19,11 @@ from rota.sched.model.limits import JOB
 from rota.sched.model.limits.admission import AGAIN, PLACE, Turns, Window, plan
 from rota.sched.model.limits.circuit import NEVER
 from rota.sched.model.limits.gauge import measure
-from rota.sched.model.limits.groups import TENANT, HeldGroup, gates_in, place_of, queue_in, shared_in
-from rota.sched.store.common.limits.admission import Admitting, limits_of, may_start
+from rota.sched.model.limits.groups import TENANT, HeldGroup, Slot, gates_in, place_of, queue_in, shared_in
+from rota.sched.store.common.limits.admission import limits_of, may_start
+from rota.sched.store.common.limits.pauses import Pausing
+from rota.sched.store.common.limits.shared_queues import SharedQueues
+from rota.sched.store.optional import MemberFigures
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -41,7 +44,7 @@ _RECENT = 50
 """A scheduler remembers this many groups that have arrived, and as many that have started."""
 
 
-class Looking(Admitting, Protocol):
+class Looking(MemberFigures, Pausing, Protocol):
     """The statements that a store provides for a look."""
 
     def held_between(self, low: str, high: str, most: int) -> Steps[list[str]]:
@@ -65,6 +68,7 @@ class Bookmarks:
     """The size of the next window of each long line whose limit has run out of room. A rate may have room for only one run."""
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
+    queues: SharedQueues = field(default_factory=SharedQueues)
 
     @property
     def enough(self) -> int:
@@ -147,8 +151,10 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
     sections = [section for section in sections if queue_in(section.known[0]) in queues]
     if not sections:
         return Turns({}, {}, AGAIN)
+    limits = yield from limits_of(store, (section.known[0] for section in sections))
+    slots = yield from _slots(store, marks.queues, [section.known[0] for section in sections], limits, now, dry=dry)
+    sections = [section for section in sections if queue_in(section.known[0]) not in marks.queues.yielding]
     heads = [section.known[0] for section in sections]
-    limits, slots = (yield from limits_of(store, heads)), (yield from store.occupied())
     gauges = measure(limits, slots, [HeldGroup(head, 1, NEVER) for head in heads], now)
     lines: defaultdict[str, list[_Section]] = defaultdict(list)
     full = []  # one group stands for each section without room, so that the plan knows how long it waits
@@ -189,10 +195,32 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
         return [free[each] for each in gates if each in free]
 
     windows = [Window(name, among(part.gates), among(part.spare), marks.enough) for name, part in long.items()]
-    turns = plan(limits, slots, [*waiting, *among(short)], now, most, windows=windows)
+    turns = plan(limits, slots, [*waiting, *among(short)], now, most, windows=windows, weights=marks.queues.weights)
     if dry and (turns.take or not most):
         return turns
     return _move_on(marks, long, limits, turns)
+
+
+def _slots(  # noqa: PLR0913 - a part of a look
+    store: Looking,
+    known: SharedQueues,
+    heads: list[str],
+    limits: Mapping[str, StoredLimit],
+    now: datetime,
+    *,
+    dry: bool,
+) -> Steps[list[Slot]]:
+    """The slots that are taken. A queue without workers gives back those for which other queues wait."""
+    slots = yield from store.occupied()
+    if len({*map(queue_in, heads), *(queue_in(slot.limits) for slot in slots)}) < 2 and not known.yielding:
+        return slots
+    yield from known.refresh(store, now)
+    idle = known.in_the_way(slots, heads, limits, now)
+    known.yielding.update(queue_in(slot.limits) for slot in idle)
+    if not idle or dry:
+        return [slot for slot in slots if slot not in idle]
+    yield from store.withdraw_groups(gates_in(idle[0].limits)[0][0], [slot.limits for slot in idle])
+    return (yield from store.occupied())  # a worker may just have begun one
 
 
 class _Part(NamedTuple):

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any, Protocol
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.model.access import Sender
-from rota.sched.model.edits import Cancel
+from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
-from rota.sched.store.common.changes import Changing
-from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.common.needs.graph import Edges, abandoned, above
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import Transaction
 
@@ -32,7 +32,7 @@ PORTION = 1000
 """The most members that one statement stores."""
 
 
-class Submitting(Changing, Protocol):
+class Submitting(Finding, Edges, Protocol):
     """The statements that a store provides for `with_members`."""
 
     def submit(
@@ -40,20 +40,17 @@ class Submitting(Changing, Protocol):
     ) -> Transaction[list[JobRef | Refused]]:
         """As in `Requests`. A job with `Policy.needs` is due NEVER."""
 
+    def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        """As in `Changing`."""
+
     def with_edges(self, waiters: Sequence[str]) -> Steps[set[str]]:
         """Those of these jobs that have edges."""
 
     def unfit(self, ids: Sequence[str]) -> Steps[dict[str, str]]:
         """Those of these ids that are not of a job that runs once: each is UNKNOWN or `schedule`."""
 
-    def edges_to(self, members: Sequence[str]) -> Steps[list[Edge]]:
-        """The edges of these members, open or not."""
-
-    def cancelled_among(self, ids: Sequence[str]) -> Steps[set[str]]:
-        """Those of these jobs that were cancelled."""
-
     def lock_edges(self) -> Steps[None]:
-        """Waits for other transactions that call this."""
+        """Waits for other transactions that call this. Fails if the snapshot of this one is older than the commit of such another."""
 
     def add_edges(self, edges: Sequence[Edge]) -> Steps[None]:
         """Stores edges, and tells the schedulers of their waiters."""
@@ -75,13 +72,19 @@ def keeping_needs(store: Any) -> Any:
 
 @dataclass
 class _Submit:
-    """One submit. `refs` has the answer for each new job by its id, and `stored` the id for each text that names a stored job."""
+    """One submit.
+
+    refs: the answer for each new job, by its id.
+    stored: the id for each text that names a stored job.
+    apart: the new jobs that were also submitted for their own sake.
+    """
 
     store: Submitting
     repeated: bool
     own_transaction: bool
     refs: dict[str, JobRef | Refused] = field(default_factory=dict)
     stored: dict[tuple[str, str | None], str] = field(default_factory=dict)
+    apart: set[str] = field(default_factory=set)
 
     def all(self, jobs: Sequence[NewJob]) -> Steps[list[JobRef | Refused]]:
         if self.repeated:
@@ -96,6 +99,7 @@ class _Submit:
                 if isinstance(answer := self.refs[member.id], Refused):
                     raise type(answer)(f"needs, a call of {member.handler}: {answer}")
         yield from self._find(waiters)
+        self.apart = {job.id for job in jobs if not job.joins}
         edges = [edge for job in waiters for edge in self._edges(job)]
         added = yield from self._added([job for job in jobs if job.joins and isinstance(self.refs[job.id], JobRef)])
         known = {ref.id for ref in self.refs.values() if isinstance(ref, JobRef) and ref.duplicate}
@@ -135,8 +139,12 @@ class _Submit:
         return ref.id
 
     def _edges(self, job: NewJob) -> list[Edge]:
-        members = dict.fromkeys(self._id(each, job.submitter) for each in job.needs)
-        return [Edge(job.id, place, member, job.policy.needs == "end") for place, member in enumerate(members)]
+        members = {self._id(each, job.submitter): self._is_own(each) for each in job.needs}
+        regardless = job.policy.needs == "end"
+        return [Edge(job.id, place, member, regardless, own) for place, (member, own) in enumerate(members.items())]
+
+    def _is_own(self, member: NewJob | str) -> bool:
+        return isinstance(member, NewJob) and member.key is None and member.id not in self.apart
 
     def _added(self, jobs: Sequence[NewJob]) -> Steps[list[Edge]]:
         """The edges of jobs that a member adds to all of its waiters."""
@@ -151,7 +159,7 @@ class _Submit:
             raise Refused(f"no job needs job {lonely}, so it cannot add members: use ctx.follow for a job of its own")
         yield from self._stop_orphans(jobs, own)
         edges = {
-            (edge.waiter, job_id): edge._replace(place=ADDED, member=job_id)
+            (edge.waiter, job_id): edge._replace(place=ADDED, member=job_id, own=self._is_own(job))
             for job, job_id in zip(jobs, ids, strict=True)
             for edge in own[str(job.joins)]
         }
@@ -161,11 +169,11 @@ class _Submit:
 
     def _stop_orphans(self, jobs: Sequence[NewJob], own: Mapping[str, list[Edge]]) -> Steps[None]:
         """Cancels the new members of batches that are cancelled. Otherwise no cancel could stop a batch that grows."""
-        over = yield from self.store.cancelled_among(sorted({edge.waiter for each in own.values() for edge in each}))
+        over = yield from abandoned(self.store, {edge.waiter for each in own.values() for edge in each})
         for job in jobs if over else ():
             edges = own[str(job.joins)]
             if all(edge.waiter in over for edge in edges):
-                why = Cancel("Rota", f"it was added to job {edges[0].waiter}, which was cancelled")
+                why = Cancel("Rota", f"it was added to job {edges[0].waiter}, whose batch was cancelled")
                 for each in job.family:
                     if self.refs.get(each.id) == JobRef(each.id, duplicate=False):
                         yield from self.store.cancel(each.id, None, why)
@@ -178,10 +186,4 @@ class _Submit:
             raise Refused(f"needs: job {job_id} is a schedule, which has many runs: give jobs that run once")
         if joined:  # two batches could add each other's last step
             yield from self.store.lock_edges()
-        seen = set(joined)
-        while joined:
-            above = yield from self.store.edges_to(sorted(joined))
-            edges += above
-            joined = {edge.waiter for edge in above} - seen
-            seen |= joined
-        refuse_cycles(edges)
+        refuse_cycles([*edges, *(yield from above(self.store, joined))])

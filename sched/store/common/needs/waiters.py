@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember
 from rota.sched.store.common.find_job import find_job
+from rota.sched.store.common.needs.graph import above
 from rota.sched.store.common.needs.submit import Submitting
 from rota.sched.store.transaction import Steps, transaction
 
@@ -29,6 +30,8 @@ RECHECK_SECONDS = 86_400.0
 NAMED = 5
 """The most dead members that the progress names."""
 
+_ALL = 2**31 - 1
+
 Place = tuple[str, int, str]
 """The key of an edge: waiter, place and member."""
 START: Place = ("00000000-0000-0000-0000-000000000000", -1, "00000000-0000-0000-0000-000000000000")
@@ -46,29 +49,17 @@ class Waiting(Submitting, Protocol):
     def open_after(self, after: Place | None, most: int) -> Steps[list[OpenEdge]]:
         """The open edges that follow a key, in order. With None, the last ones, which are those of the latest waiters."""
 
-    def lock_waiters(self, ids: Sequence[str]) -> Steps[dict[str, bool]]:
-        """Locks the jobs that still wait, and says for each job whether it does. Leaves out those that another transaction has locked."""
-
-    def note_ends(self, edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
-        """Copies outcome, reason and result of members to their edges. Returns how many edges it has closed, and the failures.
-
-        An edge stays open while the result of a `ctx.transaction()` may still arrive.
-        """
-
     def note_first(self, waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:
         """The same for the members that have ended among the first open ones of a waiter. It may leave some to `note_ends`."""
 
     def still_open(self, waiters: Sequence[str]) -> Steps[set[str]]:
         """Those of these waiters that have an open edge."""
 
-    def reopen(self, waiters: Sequence[str]) -> Steps[set[str]]:
-        """Opens the edges of members that were noted as dead, and are dead no more. Returns their waiters."""
+    def note_blocked(self, edges: Sequence[OpenEdge], reason: str) -> Steps[None]:
+        """Notes on open edges that their members count as dead, although they still wait."""
 
     def release(self, waiters: Sequence[str]) -> Steps[None]:
         """Makes locked waiters ordinary jobs, which are due now or at their own time."""
-
-    def give_up(self, reasons: Mapping[str, str]) -> Steps[None]:
-        """Cancels locked waiters."""
 
     def member_rows(self, after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
         """The members of a waiter that follow a key: place, id, state, reason, and the result as JSON text."""
@@ -151,6 +142,46 @@ def _decide(
     return Settled(free, reasons.keys())
 
 
+@transaction(pinned=True, again=True)
+def unblock(store: Waiting, dead: Sequence[OpenEdge]) -> Steps[Settled]:
+    """Releases the waiters with `regardless` above these dead members, if nothing but a redrive could move their other members."""
+    edges, released = (yield from above(store, {edge.waiter for edge in dead})), []
+    for waiter in sorted({edge.waiter for edge in edges if edge.regardless}):
+        # The first edge of each job nearly always shows that the waiter is not blocked.
+        if (yield from _blocked(store, waiter, 1)) and (yield from _blocked(store, waiter, _ALL)):
+            if not (yield from store.lock_waiters([waiter])).get(waiter):
+                continue
+            yield from store.reopen([waiter])
+            if found := (yield from _blocked(store, waiter, _ALL)):
+                yield from store.note_blocked(found[0], f"it needs job {found[1]}, which is dead")
+                yield from store.release([waiter])
+                released.append(waiter)
+    return Settled(released)
+
+
+def _blocked(store: Waiting, waiter: str, most: int) -> Steps[tuple[list[OpenEdge], str] | None]:
+    """The open edges of a waiter and a dead job below them, if each leads only to dead jobs whose success is needed."""
+    own, dead, todo, seen = list["OpenEdge"](), "", [waiter], {waiter}
+    while todo:
+        job = todo.pop()
+        edges, stuck = (
+            (yield from store.first_open([job], most)),
+            ("scheduled",) if job == waiter else ("scheduled", "dead"),
+        )
+        if not edges or any(edge.state not in stuck or (edge.regardless and job != waiter) for edge in edges):
+            return None
+        own = own or edges
+        dead = dead or next((edge.member for edge in edges if edge.state == "dead"), "")
+        todo += (below := {edge.member for edge in edges if edge.state == "scheduled"} - seen)
+        seen |= below
+    return own, dead
+
+
+def blocking(edges: Iterable[OpenEdge]) -> list[OpenEdge]:
+    """The edges that keep their waiters waiting until a redrive."""
+    return [edge for edge in edges if edge.state == "dead" and not edge.regardless]
+
+
 def next_place(edges: Sequence[OpenEdge]) -> Place | None:
     """Where a scan continues. None at its end."""
     return edges[-1][:3] if len(edges) == PAGE else None
@@ -164,6 +195,8 @@ async def settle_all(store: Waiting, link: AsyncLink) -> Settled:
         edges = await link.run(scan(store, after))
         if ended := [edge for edge in edges if edge.ended]:
             done.append(await link.run(settle(store, ended)))
+        if dead := blocking(edges):
+            done.append(await link.run(unblock(store, dead)))
         after = next_place(edges)
     return Settled(
         [waiter for each in done for waiter in each.released],

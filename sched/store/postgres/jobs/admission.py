@@ -27,7 +27,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.held import unless_paused
-from rota.sched.store.postgres.jobs.on_conflict import drop_replaced
+from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -169,7 +169,7 @@ def ahead(limits: str, due_at: str, most: int) -> Steps[int]:
 def free_jobs(ids: Sequence[str]) -> Steps[set[str]]:
     free = {job for (job,) in (yield Query(LOCK_JOBS, {"ids": ids}))}
     busy = {job for (job,) in (yield Query(BUSY_JOBS, {"ids": ids}))}
-    yield from drop_replaced(busy)  # their attempts may have ended before the replacement was committed
+    yield from drop_stopped(busy)  # their attempts may have ended before the replacement was committed
     return free - busy
 
 

@@ -52,7 +52,8 @@ with added as (
     unnest(%(tick)s::timestamptz[], %(due_at)s::timestamptz[], %(ready_at)s::timestamptz[], %(backfill)s::text[])
       x(tick, due_at, ready_at, backfill)
   returning ready_at
-)
+),
+uncancelled as (delete from rota.cancelled_run where job_id = %(id)s and scheduled_for = any(%(tick)s::timestamptz[]))
 select pg_notify('{WAKE_CHANNEL}', {late("min(ready_at)", "true")}) from added
 """
 

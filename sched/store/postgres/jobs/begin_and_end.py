@@ -41,7 +41,7 @@ from rota.sched.store.postgres.fragments import (
     whole_policy,
     with_error,
 )
-from rota.sched.store.postgres.jobs.on_conflict import IS_REPLACED, drop_replaced
+from rota.sched.store.postgres.jobs.on_conflict import IS_STOPPED, drop_stopped
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ took as (
     and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
     and (r.expires_at is null or r.expires_at > clock_timestamp())
     and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
-    and (r.begun_at is null and r.lineage is null or not ({IS_REPLACED}))
+    and (r.begun_at is null and r.lineage is null or not ({IS_STOPPED}))
     and {_FREE}
   returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
@@ -266,9 +266,9 @@ with gone as (
   delete from rota.history where job_id = %(id)s and ended_at > now() - interval '7 days' and scheduled_for = %(tick)s
     and fence = %(fence)s and outcome = 'succeeded' returning *
 )
-insert into rota.dead ({PAST}, policy, app, predecessor, reported_death, part, died_at, reason, errors)
-select {PAST}, %(policy)s::jsonb, %(app)s, %(predecessor)s::uuid, %(reported_death)s, %(part)s, clock_timestamp(), %(reason)s,
-  {with_error("gone.errors", "x.error")}
+insert into rota.dead ({PAST}, policy, app, predecessor, reported_death, reported_handler, part, died_at, reason, errors)
+select {PAST}, %(policy)s::jsonb, %(app)s, %(predecessor)s::uuid, %(reported_death)s, %(reported_handler)s,
+  %(part)s, clock_timestamp(), %(reason)s, {with_error("gone.errors", "x.error")}
 from gone, (select %(error)s::jsonb as error) x
 {DIED_AGAIN}
 """
@@ -354,7 +354,7 @@ def _refuse(
     expired = (yield Query(EXPIRE, _keys(late))) if late else []
     refused |= dict.fromkeys(late, Standing(None))
     idle = [key.job_id for key, run in refused.items() if is_idle(run.state)]
-    refused |= {key: Standing(None) for key in (yield from drop_replaced(idle)) if key in refused}
+    refused |= {key: Standing(None) for key in (yield from drop_stopped(idle)) if key in refused}
     refused |= {
         key: refused[key]._replace(locked=True) for key, dispatch in refs if _could_begin(refused[key], dispatch)
     }
@@ -406,7 +406,7 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
             stored = {batch[n - 1].key for n, _ in rows}
             missing |= {end.key: end for end in batch if end.key not in stored}
         if statement is RETURN:
-            yield from drop_replaced([batch[n - 1].key.job_id for n, _ in rows])
+            yield from drop_stopped([batch[n - 1].key.job_id for n, _ in rows])
         yield from _notify(rows)
     refused = (yield from _standings(sorted(missing)))[0] if missing else {}
     return {key: run._replace(locked=_could_end(run, missing[key])) for key, run in refused.items()}

@@ -54,6 +54,11 @@ stopping as (
   update rota.run set cancel_requested = true, cancel_reason = coalesce(cancel_reason, %(reason)s)
   where %(running)s and job_id = %(id)s and scheduled_for = any(array(select scheduled_for from locked where runs)) returning 1
 ),
+noted as (
+  insert into rota.cancelled_run (job_id, scheduled_for, reason)
+  select %(id)s, scheduled_for, %(reason)s from (select scheduled_for from seen where spared union select scheduled_for from locked where runs) x
+  on conflict do nothing
+),
 notified as (select pg_notify('{WAKE_CHANNEL}', '{CANCEL_NOTE}' || %(id)s) where exists (select from stopping))
 select (select count(*) from past), (select count(*) from stopping) + 0 * (select count(*) from notified),
   (select count(*) from seen where spared) + (select count(*) from locked where runs)

@@ -48,7 +48,7 @@ HOLD_PAUSED = f"""
 with stopped as materialized (
   select x.id, x.tick from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick) cross join lateral (
     select from rota.job j join rota.run r on {SAME_RUN}
-    where {SAME_JOB} and j.paused_by is not null and j.paused and r.due_at < j.paused_at offset 0) found
+    where {SAME_JOB} and j.paused_by is not null and j.paused and (r.due_at < j.paused_at or r.backfill is not null) offset 0) found
 ),
 locked as materialized (
   select id from rota.job where id = any(array(select id from stopped)) and paused for share skip locked
@@ -79,7 +79,7 @@ def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:
 
 
 def unless_paused(admitted: Sequence[Dispatch]) -> Steps[list[Dispatch]]:
-    """Holds the admitted runs of paused schedules again, and returns the others. Runs that users started during the pause go on."""
+    """Holds the admitted runs of paused schedules again, and returns the others. Triggers and redrives during the pause go on."""
     if not admitted:
         return []
     keys = {"ids": array(run.job_id for run in admitted), "ticks": array(run.scheduled_for for run in admitted)}

@@ -42,14 +42,18 @@ _STATE = f"coalesce((select r.state from rota.run r where r.job_id = e.member li
 _PAST = "from rota.history h where h.job_id = e.member order by h.ended_at desc limit 1"
 _DEATH = "(select d.reason from rota.dead d where d.job_id = e.member limit 1)"
 _STANDS = """(e.outcome is not null and (e.outcome <> 'dead' or (select true from rota.run w where w.job_id = e.waiter limit 1)
-    and (select true from rota.run r where r.job_id = e.member limit 1)))"""
+    and (select true from rota.run r where r.job_id = e.member limit 1) or (select j.needs is not null from rota.job j where j.id = e.member)))"""
 _NOTED = f"case when {_STANDS} then e.outcome end"
-"""The outcome on edge `e`. A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again."""
+"""The outcome on edge `e`. A redrive outdates the note of a death, but a waiter that runs reads it until the member ends again.
+
+A member that still waits was noted as dead because of a death below it.
+"""
 
 ADD = """
-insert into rota.need (waiter, place, member, regardless, checked_at)
+insert into rota.need (waiter, place, member, regardless, own, checked_at)
 select *, case when place = 0 then clock_timestamp() end
-from unnest(%s::uuid[], %s::int[], %s::uuid[], %s::boolean[]) x(waiter, place, member, regardless) on conflict do nothing
+from unnest(%s::uuid[], %s::int[], %s::uuid[], %s::boolean[], %s::boolean[]) x(waiter, place, member, regardless, own)
+on conflict do nothing
 """
 TELL = f"select count(pg_notify('{WAKE_CHANNEL}', '{NEEDS_NOTE}' || ids)) from unnest(%s::text[]) x(ids)"
 
@@ -78,9 +82,9 @@ from {edges} {_RUN}
 
 
 WITH_EDGES = f"select e.waiter::text from {_of_each('e.waiter = x.id', 'limit 1')}"
-EDGES_TO = (
-    f"select e.waiter::text, e.place, e.member::text, e.regardless from {_of_each('e.member = x.id', 'offset 0')}"
-)
+EDGES_TO = f"select e.waiter::text, e.place, e.member::text, e.regardless, e.own from {_of_each('e.member = x.id', 'offset 0')}"
+_ITS_OWN = "e.waiter = x.id and e.own and coalesce(e.outcome, 'dead') = 'dead'"
+OWN_MEMBERS = f"select e.member::text from {_of_each(_ITS_OWN, 'limit %(most)s')}"
 WAITING_FOR = f"select distinct e.waiter::text from {_of_each('e.member = x.id', 'offset 0')} where e.outcome is null"
 CANCELLED = f"""
 select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.id) is null
@@ -132,6 +136,11 @@ with x as materialized (
   where {_COMPLETE}
 ),
 {_NOTE_X}"""
+
+NOTE_BLOCKED = f"""
+update rota.need set outcome = 'dead', reason = %s
+where ctid = any(array(select ({_ROW}) from unnest(%s::uuid[], %s::int[], %s::uuid[]) e(waiter, place, member)))
+"""
 
 REOPEN = """
 update rota.need e set outcome = null, reason = null
@@ -243,12 +252,18 @@ def edges_to(members: Sequence[str]) -> Steps[list[Edge]]:
     return [Edge(*row) for row in (yield from _by_ids(EDGES_TO, members))]
 
 
+def own_members(waiters: Sequence[str], most: int) -> Steps[list[str]]:
+    return [member for (member,) in (yield from _by_ids(OWN_MEMBERS, waiters, most=most))]
+
+
 def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
     return _ids(CANCELLED, ids)
 
 
 def lock_edges() -> Steps[None]:
-    yield Query(f"select pg_advisory_xact_lock({int.from_bytes(b'rotaneed')})")
+    yield Query(
+        "insert into rota.duty (name) values ('edges') on conflict (name) do update set ran_at = clock_timestamp()"
+    )
 
 
 def add_edges(edges: Sequence[Edge]) -> Steps[None]:
@@ -280,6 +295,10 @@ def note_ends(edges: Sequence[OpenEdge]) -> Steps[tuple[int, list[Failure]]]:
         return 0, []
     rows = yield Query(NOTE, [array(column) for column in zip(*sorted(edge[:3] for edge in edges), strict=True)])
     return _noted(rows)
+
+
+def note_blocked(edges: Sequence[OpenEdge], reason: str) -> Steps[None]:
+    yield Query(NOTE_BLOCKED, [reason, *(array(column) for column in zip(*(edge[:3] for edge in edges), strict=True))])
 
 
 def note_first(waiter: str, most: int) -> Steps[tuple[int, list[Failure]]]:

@@ -1,4 +1,4 @@
-"""Statements for `on_conflict` (`sched/store/common/on_conflict.py`). The runs of replaced jobs get no further attempt."""
+"""Statements for `on_conflict` (`sched/store/common/on_conflict.py`). Replaced jobs and cancelled runs get no further attempt."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.model.edits import Cancel
-from rota.sched.model.job import NewJob, replacing
+from rota.sched.model.job import KEY_SECONDS, NewJob, replacing
 from rota.sched.store.postgres.fragments import (
+    CANCELLED_FOR,
     PAST,
     PENDING,
     SAME_RUN,
@@ -19,7 +20,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
 
 _OF_KEY = "where scope = %s and key = %s"
 LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > 'epoch' for update"
@@ -52,30 +53,45 @@ select (select count(*) from (select from rota.job where id = %(id)s for key sha
 """
 
 
-IS_REPLACED = "(select true from rota.replaced_job k where k.job_id = r.job_id) is not null"
-"""SQL that is true if the job of run `r` is replaced. With `exists`, the planner could read all rows into a hash table."""
-
-
-_WHY = Cancel(*replacing("{}")).why
+_REPLACED = Cancel(*replacing("{}")).why
+_WHY = f"""coalesce(
+    (select replace('{_REPLACED}', '{{}}', k.replacement::text) from rota.replaced_job k where k.job_id = r.job_id), {CANCELLED_FOR.format("r")})"""
+IS_STOPPED = f"{_WHY} is not null"
+"""SQL that is true if run `r` gets no further attempt. With `exists`, the planner could read all rows into a hash table."""
 
 DROP = f"""
 with x as materialized (
-  select r.job_id as id, r.scheduled_for as tick, k.replacement::text
-  from unnest(%(ids)s::uuid[]) j(id) join rota.replaced_job k on k.job_id = j.id
-  join rota.run r on r.job_id >= j.id and r.job_id <= j.id
-  where r.{PENDING} for update of r skip locked
+  select r.job_id as id, r.scheduled_for as tick, {_WHY} as why
+  from unnest(%(ids)s::uuid[]) j(id) join rota.run r on r.job_id >= j.id and r.job_id <= j.id
+  where r.{PENDING} and (r.begun_at is not null or r.lineage is not null) and {IS_STOPPED} for update of r skip locked
 ),
-gone as (delete from rota.run r using x where {SAME_RUN} returning r.*, x.replacement),
+gone as (delete from rota.run r using x where {SAME_RUN} returning r.*, x.why),
 past as (
   insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
-  select {PAST}, clock_timestamp(), 'cancelled', replace('{_WHY}', '{{}}', replacement), errors from gone
+  select {PAST}, clock_timestamp(), 'cancelled', why, errors from gone
 )
 select job_id::text, {tick("scheduled_for")}, pg_notify('{WAKE_CHANNEL}', '{SLOT_NOTE}')::text from gone
 """
 
+NOTE_FORMER = f"""
+insert into rota.former_key select job_id, scope, key, request from rota.key k
+{_OF_KEY} and exists (select from rota.dead d where d.job_id = k.job_id) on conflict do nothing
+"""
+HOLDERS = """
+select f.job_id::text, f.scope, f.key, (select k.job_id::text from rota.key k where (k.scope, k.key) = (f.scope, f.key) for update)
+from unnest(%s::uuid[]) x(id) join rota.former_key f on f.job_id = x.id order by f.scope, f.key
+"""
+GIVE_BACK = f"""
+with back as (delete from rota.former_key where job_id = %s returning *),
+former as (insert into rota.former_key select k.job_id, scope, key, k.request from rota.key k join back using (scope, key) on conflict do nothing)
+insert into rota.key (scope, key, job_id, request, until)
+select scope, key, job_id, request, clock_timestamp() + interval '{KEY_SECONDS} s' from back
+on conflict (scope, key) do update set job_id = excluded.job_id, request = excluded.request, until = excluded.until
+"""
 
-def drop_replaced(jobs: Collection[str]) -> Steps[list[RunKey]]:
-    """Cancels the runs of these jobs that wait, if their job is replaced. Returns them."""
+
+def drop_stopped(jobs: Collection[str]) -> Steps[list[RunKey]]:
+    """Cancels the runs of these jobs that wait, if they get no further attempt. Returns them."""
     rows = (yield Query(DROP, {"ids": array(sorted({*jobs}))})) if jobs else []
     return [RunKey(job_id, at) for job_id, at, _ in rows]
 
@@ -111,3 +127,15 @@ def note_runner(job: NewJob, runner: str) -> Steps[None]:
 def runner(job: NewJob) -> Steps[str | None]:
     rows = yield Query(RUNNER, [job.scope, job.key])
     return rows[0][0] if rows else None
+
+
+def note_former(job: NewJob, former: str) -> Steps[None]:  # noqa: ARG001 - the key has it
+    yield Query(NOTE_FORMER, [job.scope, job.key])
+
+
+def lock_former_keys(ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
+    return {job_id: ((scope, key), holder) for job_id, scope, key, holder in (yield Query(HOLDERS, [array(ids)]))}
+
+
+def give_key_back(job_id: str) -> Steps[None]:
+    yield Query(GIVE_BACK, [job_id])

@@ -81,6 +81,9 @@ again as (
 gone as (
   delete from rota.dead d using again a where d.job_id = a.job_id and d.scheduled_for = a.scheduled_for
 ),
+uncancelled as (
+  delete from rota.cancelled_run c using again a where c.job_id = a.job_id and c.scheduled_for = a.scheduled_for
+),
 woken as materialized (select pg_notify('{WAKE_CHANNEL}', '') from again limit 1)
 select job_id::text, {tick("scheduled_for")}, claimed_at from again, woken
 """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import date
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import NotFound
@@ -15,7 +15,16 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.create_history_days import DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
-from rota.sched.store.postgres.fragments import ALIVE, HELD, RESULT_MAY_COME, array, quoted, tick, whole_policy
+from rota.sched.store.postgres.fragments import (
+    ALIVE,
+    CANCELLED_FOR,
+    HELD,
+    RESULT_MAY_COME,
+    array,
+    quoted,
+    tick,
+    whole_policy,
+)
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
@@ -93,6 +102,7 @@ _EXPRESSIONS = {
     "queue_paused": "coalesce((select q.paused from rota.queue q where q.name = x.queue), false)",
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
+    "cancel_reason": f"coalesce(cancel_reason, {CANCELLED_FOR.format('x')})",
     "limits": "limits::jsonb",
     "progress": "(select report from rota.run_progress p where p.fence = x.fence)",
     "late_result": f"""case when (result = '{NO_RESULT}' or goes_on) and {RESULT_MAY_COME} then 'pending'
@@ -171,8 +181,10 @@ DAYS = f"""(
 ) x where day <= today order by day"""
 
 NOW = f"select {tick('clock_timestamp()')}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention')"
+DAY_PAGE = 1000
+"""The most rows in a page of today's history."""
 EXTENT = """
-select to_regclass(%(table)s) is not null,
+select to_regclass(%(table)s) is not null, %(day)s::date >= (clock_timestamp() at time zone 'utc')::date,
   coalesce(pg_relation_size(to_regclass(%(table)s)) / current_setting('block_size')::int, 0)
 """
 
@@ -186,7 +198,7 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
     if kind == "cause":
         return Page((yield from _causes(which)))
     if which.day is not None:
-        return (yield from _page(which.day, int(which.after or 0)))
+        return (yield from _page(which.day, which.after or ""))
     if which.page is not None:
         return (yield from _next_page(kind, which))
     if not which.recent or which.job or which.jobs:
@@ -284,13 +296,13 @@ def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
     return Page((yield from list_rows(kind, which)), since=None if since is None else rfc3339(since))
 
 
-def _next_page(kind: RowKind, which: Filter) -> Steps[Page]:
-    """The page that follows `which.after`. The latest job comes first, so new jobs do not keep a list from ending."""
+def _next_page(kind: RowKind, which: Filter, table: str = "", way: Literal["asc", "desc"] = "desc") -> Steps[Page]:
+    """The page that follows `which.after`. By default the latest job comes first, so new jobs do not keep a list from ending."""
     of, marks = LISTS[kind], {f"after_{n}": mark for n, mark in enumerate((which.after or "").split())}
-    tests, order = _tests(of, which), ", ".join(f"x.{name} desc" for name in of.paged)
+    tests, order = _tests(of, which), ", ".join(f"x.{name} {way}" for name in of.paged)
     if marks:
-        tests += f" and ({', '.join(of.paged)}) < ({', '.join(f'%({name})s' for name in marks)})"
-    page = f"select * from (select * from {of.table} where {tests}) x order by {order} limit %(page)s"
+        tests += f" and ({', '.join(of.paged)}) {'<' if way == 'desc' else '>'} ({', '.join(f'%({name})s' for name in marks)})"
+    page = f"select * from (select * from {table or of.table} where {tests}) x order by {order} limit %(page)s"
     rows = yield from _read(_columns(kind), f"({page}) x order by {order}", _values(which) | marks)
     return Page(rows, " ".join(rows[-1][name] for name in of.paged) if len(rows) == which.page else None)
 
@@ -321,12 +333,18 @@ def _columns(kind: RowKind) -> dict[str, str]:
     return {name: tick(name) if name.endswith("_at") else special.get(name, name) for name in COLUMNS[kind].split()}
 
 
-def _page(day: str, first: int) -> Steps[Page]:
-    """A page of a day's table in storage order, from block `first` on. The rows of a past day never change or move."""
+def _page(day: str, after: str) -> Steps[Page]:
+    """A page of a day's table. The rows of a past day never move, so they come in storage order, from the block `after` on.
+
+    The late result of a handler moves a row of today. So the rows of today come in the order of their keys.
+    """
     table = f"rota.history_{date.fromisoformat(day):%Y%m%d}"
-    ((there, blocks),) = yield Query(EXTENT, {"table": table})
+    ((there, today, blocks),) = yield Query(EXTENT, {"table": table, "day": day})
     if not there:
         raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
+    if " " in after or (today and not after):
+        return (yield from _next_page("history", Filter(page=DAY_PAGE, after=after), table, "asc"))
+    first = int(after or 0)
     last = min(first + BLOCKS, blocks)
     within = f"{table} where ctid >= %(first)s::tid and ctid < %(last)s::tid"
     rows = yield from _read(_columns("history"), within, {"first": f"({first},0)", "last": f"({last},0)"})

@@ -54,7 +54,10 @@ where not exists (select from rota.run where {_SAME_TICK}) and not exists (selec
 FORGET_PROGRESS = "delete from rota.run_progress k where not exists (select from rota.run r where r.job_id = k.job_id and r.fence = k.fence)"
 FORGET_WITH_JOBS = [
     f"delete from rota.{table} where ctid = any(array(select ctid from rota.{table} k where {old}not {_NEEDED} for update skip locked))"
-    for table, old in (("replaced_job", ""), ("key_runner", ""), ("former_name", "until < clock_timestamp() and "))
+    for table, old in (
+        *((table, "") for table in ("replaced_job", "cancelled_run", "key_runner", "former_key")),
+        ("former_name", "until < clock_timestamp() and "),
+    )
 ]
 
 STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"

@@ -27,16 +27,19 @@ _IS_NEW = (
     "coalesce(missed, 0) >= 0 and"
     " (needs is not null or policy is null or next_run_at <> '9999-12-30T00:00:00.000000Z' or next_run_at = scheduled_for)"
 )
+_WAITS = "needs is null or next_run_at = '9999-12-30T00:00:00.000000Z'"
 
 
 def upgrade() -> None:
     _move("rota_job", ["id"], _OF_JOBS)
     _move("rota_run", ["job_id", "scheduled_for"], _OF_RUNS)
     op.execute("update rota_member set state = 'dead', ended_at = beat_at where state = 'live'")
+    op.execute(f"update rota_job set needs = null where not ({_WAITS})")  # noqa: S608 - someone has made them due by hand
     if not sa.inspect(op.get_bind()).get_check_constraints("rota_job"):
         with op.batch_alter_table("rota_job") as table:
             table.alter_column("missed", server_default=sa.text("-1"), existing_type=sa.Integer())
             table.create_check_constraint("rota_upgrade_this_client_for_ties", _IS_NEW)
+            table.create_check_constraint("rota_job_waits_for_others", _WAITS)
     op.execute("update rota_store set version = 4")
 
 

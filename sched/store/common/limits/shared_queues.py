@@ -1,0 +1,62 @@
+"""What a look at held runs has to know about queues that share a limit: their weights, and whether they have workers."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.model.limits.groups import gates_in, queue_in
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping
+    from datetime import datetime
+
+    from rota.sched.model.limits import StoredLimit
+    from rota.sched.model.limits.groups import Slot
+    from rota.sched.store.optional import MemberFigures
+    from rota.sched.store.transaction import Steps
+
+FRESH = timedelta(seconds=1)
+"""A scheduler reads the figures of members at most this often."""
+PATIENCE = timedelta(seconds=3)
+"""A published run keeps its slot for this long, because the figures may not know a new worker yet."""
+
+
+@dataclass
+class SharedQueues:
+    """What members have reported about queues.
+
+    unserved: those for which the broker has no consumer.
+    yielding: those of them whose runs have given their slots to other queues. They get none until they have a worker.
+    """
+
+    weights: dict[str, int] = field(default_factory=dict)
+    unserved: set[str] = field(default_factory=set)
+    yielding: set[str] = field(default_factory=set)
+    _read_at: datetime | None = None
+
+    def refresh(self, store: MemberFigures, now: datetime) -> Steps[None]:
+        if self._read_at is None or abs(now - self._read_at) >= FRESH:
+            figures, self._read_at = (yield from store.figures().steps()), now
+            self.weights = {queue: weight for each in figures for queue, weight in each.get("weights", {}).items()}
+            consumers = [
+                (queue, depth["consumers"]) for each in figures for queue, depth in each.get("queues", {}).items()
+            ]
+            self.unserved = {queue for queue, _ in consumers} - {queue for queue, number in consumers if number}
+            self.yielding &= self.unserved
+
+    def in_the_way(
+        self, slots: Iterable[Slot], held: Collection[str], limits: Mapping[str, StoredLimit], now: datetime
+    ) -> list[Slot]:
+        """The slots that no worker will use, of limits for which runs of served queues with the gates `held` wait."""
+        wanted = {
+            name
+            for gates in held
+            for name, key in gates_in(gates)
+            if queue_in(gates) not in self.unserved and name in limits and limits[name].counts_running(key)
+        }
+        idle = (slot for slot in slots if not slot.running and queue_in(slot.limits) in self.unserved)
+        old = rfc3339(now - PATIENCE)
+        return [slot for slot in idle if slot.newest < old and any(name in wanted for name, _ in gates_in(slot.limits))]

@@ -1,0 +1,236 @@
+"""A cancel, a key, a pause and a limit hold on every way to a start (docs/reference/rules.md has the table)."""
+
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+
+import psycopg
+import pytest
+from rota import App, Client, Limit, Submission, UsageError
+from rota.sched.model.attempts import End
+from rota.sched.model.job import Call
+from rota.sched.model.limits import PauseLimit, SetLimit
+from rota.sched.model.request import new_jobs
+from rota.sched.store.common.limits import shared_queues
+from rota.sched.store.common.limits.admission import keeps_others_out
+from rota.sched.store.common.submit import submit_jobs
+from rota.sched.store.conformance.limits import _Gate
+from rota.sched.store.postgres.connections.link import drive
+from rota.sched.store.postgres.reading import lists
+from rota.sched.timing.schedule import after, every
+
+from tests.store.stores import on_every_store
+
+SEND = Call("send", {}, "mail")
+
+
+class Way:
+    def __init__(self, house, client):
+        self.house, self.client, self.scheduler, self.worker = house, client, house.join(), house.join("worker")
+
+    def begin(self):
+        published = [*self.house.claim(self.scheduler), *self.house.claim(self.scheduler)]
+        return self.house.begin(self.worker, *published) if published else []
+
+    def end(self, run, kind, **more):
+        assert self.house.run(self.house.store.settle([End(run.key, run.fence, kind, **more)])) == {}
+
+    def die(self, **options):
+        job = self.client.submit(SEND, **options)
+        self.end(*self.begin(), "dead")
+        return job
+
+
+@pytest.fixture
+def way(place):
+    with closing(Client(place.house.store, "ann")) as client:
+        yield Way(place.house, client)
+
+
+@on_every_store
+@pytest.mark.parametrize("kind", ["retry", "snooze", "release", "lost"])
+def test_after_a_cancel_no_further_attempt_begins(way, kind):
+    job = way.client.submit(SEND)
+    (run,) = way.begin()
+    assert way.client.cancel(job, reason="over").running == 1
+    (row,) = way.client.get(job).runs
+    assert (row["cancel_requested"], row["cancel_reason"]) == (False, "cancelled by ann: over")
+    if kind == "lost":
+        way.house.run(way.house.store.leave(way.worker))
+        way.house.sweep()
+        way.worker = way.house.join("worker")
+    else:
+        way.end(run, kind, redispatch=True)
+    assert way.begin() == []
+    assert [(row["outcome"], row["reason"]) for row in way.client.get(job).history] == [
+        ("cancelled", "cancelled by ann: over")
+    ]
+
+
+@on_every_store
+def test_a_cancelled_attempt_can_die_and_its_redrive_has_all_attempts(way):
+    job = way.client.submit(SEND)
+    (run,) = way.begin()
+    way.client.cancel(job)
+    way.end(run, "dead")
+    assert len(way.client.redrive(job)) == 1
+    way.end(*way.begin(), "retry", redispatch=True)
+    assert len(way.begin()) == 1
+
+
+@on_every_store
+def test_of_the_jobs_of_a_key_one_is_alive_at_a_time_also_after_redrives(way):
+    first, second, third = (way.die(key="k", on_conflict="keep") for _ in range(3))
+    done = way.client.redrive(everything=True)
+    assert [key.job_id for key in done.runs] == [third.id]
+    assert {*done.left.values()} == {
+        f"job {third.id} has its key, and has not ended: redrive it after that job, or discard it"
+    }
+    way.end(*way.begin(), "dead")
+    assert [key.job_id for key in way.client.redrive(first, second).runs] == [first.id]
+    assert way.client.submit(SEND, key="k", on_conflict="keep").id == first.id
+    assert way.client.redrive(third).runs == []
+    way.end(*way.begin(), "succeeded")
+    assert len(way.client.redrive(third)) == 1
+
+
+@on_every_store
+def test_the_backfill_of_a_paused_schedule_waits_for_the_resume(way):
+    job = way.client.submit(SEND, every("3650d", start="2010-01-01T00:00:00Z", overlap="skip"))
+    way.client.pause(job)
+    way.house.bed.pass_time(5)
+    way.client.backfill(job, "2010-01-01", "2010-01-02", unknown=True)
+    way.house.bed.pass_time(60)
+    assert way.begin() == []
+    way.client.resume(job)
+    assert len(way.begin()) == 1
+
+
+@on_every_store
+def test_a_cancel_by_filter_spares_a_job_that_no_longer_matches(way, monkeypatch):
+    job = way.client.submit(Call("send", {"customer": 7}, "mail"), after("1h"))
+    change = way.house.store.change
+
+    def late(target, what):
+        monkeypatch.undo()
+        way.client.update(job, arg={"customer": 8})
+        return change(target, what)
+
+    monkeypatch.setattr(way.house.store, "change", late)
+    assert way.client.cancel(arg={"customer": 7}).nothing
+    assert [row["args"] for row in way.client.jobs(job=job)] == [{"customer": 8}]
+
+
+@on_every_store
+def test_an_update_keeps_the_other_arguments_or_says_which_it_drops(way):
+    job = way.client.submit(Call("send", {"days": 30, "customer": "acme"}, "mail"), every("1h"))
+    way.client.update(job, arg={"days": 7})
+    assert way.client.get(job).job["args"] == {"days": 7, "customer": "acme"}
+    with pytest.raises(UsageError, match="args and arg"):
+        way.client.update(job, args={}, arg={"days": 1})
+    with pytest.warns(UserWarning, match="has dropped the stored customer"):
+        assert way.client.update(job, args={"days": 1}).dropped == ("customer",)
+
+
+@on_every_store
+def test_the_list_of_today_has_a_run_once_although_its_result_comes_meanwhile(way, monkeypatch):
+    monkeypatch.setattr(lists, "DAY_PAGE", 20)
+    monkeypatch.setattr(lists, "BLOCKS", 1)
+    way.client.submit_many([SEND] * 90)
+    runs = way.begin()
+    way.house.run(way.house.store.settle([End(run.key, run.fence, "succeeded", goes_on=True) for run in runs]))
+    seen, by_id = [], {run.key.job_id: run for run in runs}
+    today = datetime.fromisoformat(way.client.status().now).astimezone(UTC).date()
+    for row in way.client.runs(day=today):
+        seen.append(row["job_id"])
+        way.end(by_id[row["job_id"]], "completed", result=f'"{"x" * 300}"')
+    assert sorted(seen) == sorted(by_id)
+
+
+def test_a_limit_by_tenant_warns_of_an_argument_with_that_name():
+    with pytest.warns(UserWarning, match="not by the argument tenant"):
+
+        @App("shop").handler(limit=Limit("exports", running=1, key="tenant"))
+        def export(tenant: str) -> None: ...
+
+
+def report(gate, member, figures):
+    gate.house.run(gate.house.store.beat(member, figures))
+    gate.house.bed.pass_time(5)
+
+
+@on_every_store
+def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(place, monkeypatch):
+    monkeypatch.setattr(shared_queues, "FRESH", timedelta())
+    house = place.house
+    house.queues = ["mail", "other"]
+    gate = _Gate(house, Limit("imports", running=2))
+    house.submit(*(house.job(queue="other") for _ in range(5)))
+    stale = gate.claim()
+    assert len(stale) == 2
+    report(gate, gate.scheduler, {"queues": {"mail": {"consumers": 1}, "other": {"consumers": 0}}})
+    for _ in range(3):
+        house.submit(job := house.job())
+        (run,) = gate.begin()
+        assert run.key.job_id == job.id
+        gate.end(run)
+        assert gate.claim() == []
+    assert house.begins(gate.worker, *stale).begun == []
+    report(gate, gate.scheduler, {"queues": {"other": {"consumers": 1}}})
+    assert len(gate.begin()) == 2
+
+
+@on_every_store
+def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
+    house = place.house
+    house.queues = ["mail", "other"]
+    gate = _Gate(house, Limit("imports", running=5))
+    report(gate, gate.worker, {"weights": {"other": 10**12}})
+    gate.change(PauseLimit("imports", None, "me"))
+    for queue in house.queues:
+        house.submit(*(house.job(queue=queue) for _ in range(5)))
+        assert gate.claim() == []
+    gate.change(PauseLimit("imports", 0, "me"))
+    assert [each.queue for each in gate.claim()] == ["other"] * 5
+
+
+@on_every_store
+def test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker(place):
+    house = place.house
+    gate = _Gate(house, Limit("imports", rate="1/h"))
+    house.submit(house.job(), house.job())
+    (first,) = gate.claim()
+    house.bed.pass_time(3500)
+    assert gate.claim() == []
+    gate.end(*house.begin(gate.worker, first))
+    house.bed.pass_time(3000)
+    assert gate.claim() == []
+    house.bed.pass_time(700)
+    assert len(gate.claim()) == 1
+
+
+@on_every_store
+def test_only_a_run_that_needs_a_slot_keeps_others_out(place):
+    house = place.house
+    gate = _Gate(house, Limit("imports", rate="100/s"))
+    house.submit(house.job())
+    (run,) = gate.begin()
+    assert not house.run(keeps_others_out(house.store, run.key))
+    gate.change(SetLimit("imports", running=1))
+    assert house.run(keeps_others_out(house.store, run.key))
+
+
+def test_two_batches_cannot_add_each_other_under_repeatable_read(store_url):
+    with Client.open(store_url) as client, psycopg.connect(store_url) as one, psycopg.connect(store_url) as two:
+        adders = [client.submit(SEND, after("1h")).id for _ in range(2)]
+        batches = [client.submit(SEND, needs=[adder]).id for adder in adders]
+        for connection in (one, two):
+            connection.execute("set transaction isolation level repeatable read; select 1")
+
+        def add(connection, adder, other):
+            (job,) = new_jobs([Submission(SEND, needs=[other])])
+            drive(connection, submit_jobs(client.store, [job._replace(joins=adder)], own_transaction=False).steps())
+            connection.commit()
+
+        add(one, adders[0], batches[1])
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            add(two, adders[1], batches[0])
