@@ -173,7 +173,10 @@ def _if_it_matches(
 
     def steps() -> Steps[Cancelled]:
         if kind == "job":
-            yield from store.lock_job(row["id"], None)
+            with suppress(
+                ValueError, TypeError, RecursionError
+            ):  # a row that someone has damaged can still be cancelled
+                yield from store.lock_job(row["id"], None)
         one = {"job": row["id"]} if kind == "job" else {"job": row["job_id"], "tick": row["scheduled_for"]}
         if not (yield from store.rows(kind, replace(which, **one, page=None, after=None))):
             return _total([])

@@ -54,16 +54,19 @@ def cancelling_members(
 ) -> Plan[list[Cancelled]]:
     """Cancels a job, its members that have not ended, and theirs. After an interruption, the same request continues with the rest.
 
-    Each waiter comes before its members, whose end would start it if it has `regardless`. Members that are added meanwhile see the
-    cancel of the job, which comes first.
+    Each waiter comes before its members, whose end would start it if it has `regardless`. A member that is added after the cancel
+    of its waiter is stored as cancelled. The second round finds those that were added just before.
     """
     target = yield _find(keeping_needs(store), target, sender)
     done: list[Cancelled] = yield replace(_cancel_all([target], cancel), dry=dry_run)
-    pairs = yield from _below(store, target)
-    alive = {member.job_id for _, member in pairs if member.state in {*OPEN, "dead"}}
-    ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in alive]
-    for n in range(0, len(ids), TOGETHER):
-        done += yield replace(_cancel_all(ids[n : n + TOGETHER], cancel), dry=dry_run)
+    seen = {target}
+    for _ in range(2):
+        pairs = yield from _below(store, target)
+        alive = {member.job_id for _, member in pairs if member.state in {*OPEN, "dead"}} - seen
+        ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in alive]
+        for n in range(0, len(ids), TOGETHER):
+            done += yield replace(_cancel_all(ids[n : n + TOGETHER], cancel), dry=dry_run)
+        seen |= alive
     return done
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota import JobRef, NotFound, Submission, after
 from rota.workers.running.context import RunContext
 from rota.workers.simulated import Trusted
 
-from tests.crossings.dice import step
+from tests.crossings.dice import DEPTH, step
 from tests.crossings.model import FAILED, HISTORY, expect
 from tests.crossings.steps_of_programs import delay, draft, note
 from tests.crossings.world import Promise
@@ -34,7 +34,10 @@ def submit_with_needs(world: World, dice: Dice) -> None:
     job.key = dice.choice([None, *(key for key in "ab" if key not in model.holders)])
     known = [each for each in model.jobs.values() if not each.recurring and (each.alive or dice.chance(0.3))]
     stored = dice.sample(known, min(len(known), dice.randint(0, 2)))
-    new = [draft(world, dice, expires=dice.choice((None, None, EXPIRES))) for _ in range(dice.randint(not stored, 2))]
+    new = [
+        draft(world, dice, own=True, expires=dice.choice((None, None, EXPIRES)))
+        for _ in range(dice.randint(not stored, 2))
+    ]
     job.needs = [*stored, *(member for member, _ in new)]
     needs = [Submission(c, after(timedelta(microseconds=n)), expires=m.expires) for n, (m, c) in enumerate(new, 1)]
     members = ", ".join(f"{each} {each.args} expires={each.expires}" for each in job.needs)
@@ -54,18 +57,70 @@ def submit_with_needs(world: World, dice: Dice) -> None:
         model.holders[job.key] = job
 
 
+@step(2, since=DEPTH)
+def submit_graph(world: World, dice: Dice) -> None:
+    """Submits a graph of up to four levels in one request. It has a tenant of its own."""
+    model, tenant, drafts = world.model, f"graph{next(world.model.numbers)}", []
+
+    def node(depth: int, **more: Any) -> tuple[Job, Submission]:
+        job, call = draft(world, dice, tenant=tenant, **more)
+        members = [node(dice.randint(0, depth - 1), own=True) for _ in range(dice.randint(1, 2) if depth else 0)]
+        job.needs, job.waits = [each for each, _ in members], bool(members)
+        job.regardless = job.waits and dice.chance(0.2 if job.own else 0.6)
+        drafts.append(job)
+        options = {"needs": [each for _, each in members], "regardless": job.regardless} if members else {}
+        return job, Submission(call, after(timedelta(microseconds=len(drafts))), tenant=tenant, key=job.key, **options)
+
+    top, request = node(dice.randint(2, 3), key=dice.choice([None, *(key for key in "ab" if key not in model.holders)]))
+    world.say(
+        f"submit {', '.join(f'{job} {job.args} {job.regardless=} needs {[*map(str, job.needs)]}' for job in drafts)}"
+    )
+    (ref,) = world.client.submit_many([request])
+    top.id = ref.id
+    for job in reversed(drafts):
+        for member, found in zip(job.needs, world.client.members(job.id), strict=True):
+            member.id = found.job_id
+    for job in drafts:
+        note(world, job, JobRef(job.id, duplicate=False), timedelta(microseconds=len(drafts)))
+    world.tick()
+    if top.key:
+        model.holders[top.key] = top
+
+
+@step(1, since=DEPTH)
+def cancel_by_filter(world: World, dice: Dice) -> None:
+    """Cancels the jobs of a graph one by one, while the scheduler works. None of them may start because of that."""
+    world.publish()
+    world.tell("stepped")
+    tenant = dice.one(job.tenant for job in world.model.jobs.values() if job.waits and job.alive and job.tenant)
+    waiting = [
+        job for job in world.model.jobs.values() if job.tenant == tenant and job.waits and job.alive and not job.may_run
+    ]
+    world.say(f"cancel the scheduled jobs of tenant {tenant}")
+    while targets := world.client.cancel(tenant=tenant, state="scheduled", limit=1).targets:
+        world.model.jobs[targets[0]].cancel()
+        world.tick()
+        world.tell("stepped")
+        world.publish()
+        world.tell("stepped")
+    started = [str(job) for job in waiting if not (job.waits or job.paused or job.queue in world.model.paused_queues)]
+    expect(not started, f"the cancel has started {started}")
+
+
 @step(3, since=SINCE)
 def add_member(world: World, dice: Dice) -> None:
     """A member adds a member. That counts only if its attempt succeeds."""
 
-    def waiters(member: Job) -> list[Job]:
-        return [job for job in world.model.jobs.values() if member in job.needs]
+    waiters = world.model.waiters
+
+    def abandoned(job: Job) -> bool:
+        return job.run().state == "cancelled" or (job.own and all(map(abandoned, waiters(job))))
 
     def awaited(member: Job) -> bool:
         return any(job.alive for job in waiters(member)) and all(job.waits for job in waiters(member))
 
     attempt = dice.one(each for each in world.attempts if awaited(each.message.run.job))
-    run, (job, call) = attempt.message.run, draft(world, dice)
+    run, (job, call) = attempt.message.run, draft(world, dice, own=True)
     world.say(f"{run} adds the member {job} {job.args}")
     RunContext(attempt.attempt, world.place.pools, Trusted()).add_members([call])
     new = attempt.attempt.pending.jobs[-1]
@@ -76,6 +131,12 @@ def add_member(world: World, dice: Dice) -> None:
         job.run().due = world.now
         for waiter in waiters(run.job):
             waiter.needs.append(job)
+        if all(map(abandoned, waiters(job))):
+            stopped = world.client.get(job.id).state == "cancelled"
+            old = min(each.submitted for each in waiters(job)) < world.now - HISTORY
+            expect(stopped or old, f"{job} is added, although its batch is cancelled")
+            if stopped:
+                job.cancel()
 
 
 @step(0.3, since=SINCE)
@@ -94,7 +155,7 @@ def cancel_with_members(world: World, dice: Dice) -> None:
     world.client.cancel(job.id, members=True, running=True)
     for each in family(job):
         if each.alive:
-            each.cancel(running=True)
+            each.cancel()
 
 
 @step(1, since=SINCE)
@@ -116,6 +177,7 @@ class JobsWaitForTheirMembers(Promise):
 
     def published(self, run: Run) -> None:
         if run.job.waits:
+            self._note_expiries()
             self._release(run.job)
 
     def began(self, run: Run, attempt: Attempt) -> None:
@@ -126,26 +188,30 @@ class JobsWaitForTheirMembers(Promise):
             expect(same and (job.regardless or found == known), f"{job} reads the members {found}, not {known}")
 
     def stepped(self) -> None:
+        for job in self._note_expiries():
+            if job.waits:
+                self._check(job)
+
+    def _note_expiries(self) -> list[Job]:
+        """Returns the jobs that were pending before."""
         jobs = [job for job in self.model.jobs.values() if not job.recurring and job.run().state == "pending"]
         for job in jobs:
             if job.may_expire(self.world.now) and self._end_of(job)[0] == "expired":
                 self.world.say(f"  {job} has expired")
                 job.run().state = "expired"
-        for job in jobs:
-            if job.waits:
-                self._check(job)
+        return jobs
 
     def _end_of(self, job: Job) -> tuple[str | None, str]:
         rows = self.world.client.get(job.id).history
         return (rows[0]["outcome"], rows[0]["reason"]) if rows else (None, "")
 
     def _release(self, job: Job) -> None:
-        expect(not job.awaited, f"{job} has stopped waiting for {[f'{m}: {m.run().state}' for m in job.awaited]}")
+        expect(job.may_run, f"{job} has stopped waiting for {[f'{m}: {m.run().state}' for m in job.awaited]}")
         job.waits = False
 
     def _check(self, job: Job) -> None:
         failed = [] if job.regardless else [each for each in job.needs if each.run().state in FAILED]
-        if job.awaited and not failed:
+        if not (job.may_run or failed):
             self._check_explanation(job)
             return
         view = self.world.client.get(job.id)
@@ -155,11 +221,13 @@ class JobsWaitForTheirMembers(Promise):
             named = [each for each in failed if reason.startswith(f"it needs job {each.id}")]
             right = named and (named[0].run().state in reason or (named[0].waits and "cannot run" in reason))
             expect(outcome == "cancelled" and right, f"{job} has ended, and these have failed: {[*map(str, failed)]}")
-            job.cancel(running=False)
+            job.cancel()
         elif not view.needs:
             self._release(job)
         else:
             expect(not self.world.settled, f"{job} still waits for its members")
+            at_once = [str(each) for each in failed if each.cancelled and not (each.run().published or each.replaced)]
+            expect(not at_once or any(each.own for each in failed), f"the cancel of {at_once} has not reached {job}")
 
     def _check_explanation(self, job: Job) -> None:
         """Once for each state of the members, `explain` has to count those that are left, and to name a dead one."""

@@ -42,7 +42,7 @@ class RunsWaitForACause(Promise):
         super().__init__(world)
         self._published: list[tuple[datetime, Job, str]] = []
         self._waited: dict[Job, datetime] = {}
-        """When each job last had a message. Such runs use up the next moment of a rate."""
+        """When each job last had a message. A rate counts from then."""
         self._explained: Counter[object] = Counter()
 
     def published(self, run: Run) -> None:
@@ -109,8 +109,8 @@ class RunsWaitForACause(Promise):
             return True
         if rule.rate is None:
             return False
-        waiting += sum(covers(rule, job) for job, at in self._waited.items() if at > world.now - PACE)
         since = world.now - PACE - timedelta(seconds=1 / rule.rate)
+        waiting += sum(covers(rule, job) for job, at in self._waited.items() if at > since)
         recent = (job for at, job, customer in self._published if at > since and rule.customer in {None, customer})
         return bool(waiting) or any(rule.name in self.model.limits(job) for job in recent)
 

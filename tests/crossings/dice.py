@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Step = Callable[["World", "Dice"], None]
 
+DEPTH = 400_000
+"""The first seed that knows graphs of several levels, and redrives of jobs that have lost their key."""
 STEPS: dict[Step, tuple[float, bool, int]] = {}
 """Each step with its weight, whether every seed uses it, and the first seed that knows it."""
 

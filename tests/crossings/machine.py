@@ -89,7 +89,7 @@ def _clear_the_way(world: World) -> None:
         steps_of_operators.end_pause(world, scope)
     for run in model.runs("dead"):
         if any(job.alive and run.job in job.needs for job in model.jobs.values()):
-            (batches.discard if run.job.key else steps_of_operators.revive)(world, run)
+            (batches.discard if run.job.key or run.job.doubtful else steps_of_operators.revive)(world, run)
 
 
 def _run_the_rest(world: World) -> None:

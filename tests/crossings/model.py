@@ -48,6 +48,10 @@ class Job:
     expect, expires: these options, if it has them.
     missed_live: the live ticks that were published, ended without success, and were then backfilled.
     needs: its members.
+    own: it was stored as a member, and has no key.
+    doubtful: it may count as replaced, because its batch is. The machine does not redrive it.
+    kept_out: it is dead, and `keep` has given its key to a later job.
+    key_at: when a redrive has given it its key back.
     waits: no scheduler has let it go yet.
     explained: the states of its members when `explain` was last checked.
     runs: the runs of a schedule that were published, by tick. Another job has its one run from its submit on, under "".
@@ -70,6 +74,10 @@ class Job:
     expires: timedelta | None = None
     missed_live: int = 0
     needs: list[Job] = field(default_factory=list)
+    own: bool = False
+    doubtful: bool = False
+    kept_out: bool = False
+    key_at: datetime = START
     regardless: bool = False
     waits: bool = False
     explained: list[str] = field(default_factory=list)
@@ -96,14 +104,28 @@ class Job:
         """The members that keep it from running."""
         return [job for job in self.needs if (job.alive if self.regardless else job.run().state != "succeeded")]
 
+    @property
+    def stuck(self) -> bool:
+        """Whether it waits only for dead jobs, directly or through others. For a job with `regardless`, it counts as dead."""
+        waits = self.waits and self.alive and not (self.regardless or self.paused) and self.awaited
+        return bool(waits) and all(job.run().state == "dead" or job.stuck for job in self.awaited)
+
+    @property
+    def may_run(self) -> bool:
+        return all(self.regardless and job.stuck for job in self.awaited)
+
+    @property
+    def keyed_at(self) -> datetime:
+        return max(self.submitted, self.key_at)
+
     def may_expire(self, now: datetime) -> bool:
         return self.expires is not None and now >= self.submitted + self.expires
 
-    def cancel(self, *, running: bool) -> None:
-        """Ends the runs that wait. With `running`, no attempt follows those that are running."""
+    def cancel(self) -> None:
+        """Ends the runs that wait. No attempt follows those that are running."""
         self.cancelled = True
         for run in self.runs.values():
-            run.last |= running
+            run.last = True
             if run.state == "pending":
                 run.state = "cancelled"
 
@@ -186,6 +208,9 @@ class Model:
 
     def runs(self, *states: str) -> list[Run]:
         return [run for job in self.jobs.values() for run in job.runs.values() if run.state in states]
+
+    def waiters(self, member: Job) -> list[Job]:
+        return [job for job in self.jobs.values() if member in job.needs]
 
     def declared(self, job: Job) -> list[Limit]:
         """The limits that the live workers declare for a job's handler. Without such a worker, the last one counts.

@@ -117,7 +117,7 @@ class NothingPausedRuns(Promise):
     def published(self, run: Run) -> None:
         job = run.job
         expect(job.queue not in self.model.paused_queues, f"{run} is published, although its queue is paused")
-        exempt = job.recurring and (run.published or run.extra)
+        exempt = job.recurring and (run.published or (run.extra and not (run.backfilled and job.alone)))
         expect(exempt or not job.paused, f"{run} is published, although it is paused")
 
     def began(self, run: Run, attempt: Attempt) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from contextlib import suppress
 from datetime import timedelta
 from operator import itemgetter
@@ -11,11 +12,13 @@ from rota import NotFound, Refused, after
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import PauseLimit, SetLimit, UnsetLimit, per_second
 
-from tests.crossings.dice import step
+from tests.crossings.dice import DEPTH, step
 from tests.crossings.model import NEVER, expect
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from rota.sched.timing.schedule import Once
 
     from tests.crossings.dice import Dice
     from tests.crossings.model import Job, Run, Scope
@@ -66,9 +69,16 @@ def update_job(world: World, dice: Dice) -> None:
         with suppress(Refused):
             world.client.update(job.id, after(later), args=args)
             expect(False, f"{job} waits for its members, but has got a new time")
-    elif changes(world, job, lambda: world.client.update(job.id, None if later is None else after(later), args=args)):
+    elif changes(world, job, lambda: _update(world, job, None if later is None else after(later), args)):
         job.args = args
         job.run().due = job.run().due if later is None else world.now + later
+
+
+def _update(world: World, job: Job, when: Once | None, args: dict[str, Any]) -> None:
+    with warnings.catch_warnings(record=True, action="always") as said:
+        world.client.update(job.id, when, args=args)
+    dropped = any("has dropped the stored memo" in str(each.message) for each in said)
+    expect(dropped == ("memo" in job.args), f"the update has replaced {job.args} by {args}, with the warnings {said}")
 
 
 @step(0.7)
@@ -76,7 +86,7 @@ def cancel_job(world: World, dice: Dice) -> None:
     job, running = dice.one(job for job in living(world) if not job.declared), dice.chance(0.5)
     world.say(f"cancel {job} with running={running}")
     world.client.cancel(job.id, running=running)
-    job.cancel(running=running)
+    job.cancel()
 
 
 @step(0.5)
@@ -93,8 +103,24 @@ def trigger(world: World, dice: Dice) -> None:
 @step(2)
 def redrive(world: World, dice: Dice) -> None:
     """Redrives a dead run. A job that was replaced stays ended. One that has only lost its key stays out."""
-    holders, dead = world.model.holders, world.model.runs("dead")
+    holders, dead = world.model.holders, [run for run in world.model.runs("dead") if not run.job.doubtful]
     revive(world, dice.one(run for run in dead if run.job.replaced or holders.get(run.job.key, run.job) is run.job))
+
+
+@step(4, since=DEPTH)
+def redrive_kept_out(world: World, dice: Dice) -> None:
+    """Redrives a job that has lost its key to `keep`. It gets the key back, unless the job that has it is alive."""
+    run = dice.one(run for run in world.model.runs("dead") if run.job.kept_out)
+    job, holder = run.job, world.model.holders[run.job.key]
+    world.say(f"redrive {run}, whose key {holder} has")
+    if not world.client.redrive(job.id):
+        expect(holder.alive, f"{job} stays dead, although {holder} has ended")
+        return
+    expect(not holder.alive, f"{job} is alive again, next to {holder}")
+    holder.kept_out, job.kept_out, job.key_at = holder.run().state == "dead", False, world.now
+    job.replaces = holder.replaces
+    world.model.holders[job.key] = job
+    run.state, run.due, run.last, run.losses, run.refused = "pending", world.now, False, 0, []
 
 
 def revive(world: World, run: Run) -> None:

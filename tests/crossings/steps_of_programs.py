@@ -12,7 +12,7 @@ from rota import Conflict, after, cron
 
 from tests.crossings.apps import VERSIONS, title
 from tests.crossings.dice import Impossible, step
-from tests.crossings.model import Job, expect
+from tests.crossings.model import HISTORY, Job, expect
 
 if TYPE_CHECKING:
     from rota import App
@@ -83,20 +83,43 @@ def submit_with_key(world: World, dice: Dice) -> None:
                 return
             connection.commit()
     except Conflict:
-        taken = other is not None and (other.alive or world.now < other.submitted + KEY_LIFE)
+        taken = other is not None and (other.alive or world.now < other.keyed_at + KEY_LIFE)
         expect(mode == "refuse" and taken, f"{job} is refused, although its key is free")
         return
     if other is not None and mode == "refuse":
-        expect(world.now > other.submitted + KEY_LIFE, f"{job} got the key of {other}")
+        expect(world.now > other.keyed_at + KEY_LIFE, f"{job} got the key of {other}")
     elif other is not None and other.alive and mode == "keep":
         expect(ref.id == other.id, f"{job} was stored next to {other}, which it should have kept")
         return
     elif other is not None and mode == "replace":
         job.replaces = [*other.replaces, other]
-        other.replaced = other.alive or world.now < other.submitted + KEY_LIFE
-        other.cancel(running=True)
+        other.replaced = other.alive or world.now < other.keyed_at + KEY_LIFE
+        other.cancel()
+        _replace_members(world, other, sure=other.submitted > world.now - HISTORY)
+    elif other is not None:
+        other.kept_out = other.run().state == "dead"
     note(world, job, ref, later)
     world.model.holders[job.key] = job
+
+
+def _replace_members(world: World, batch: Job, *, sure: bool) -> None:
+    """A replacement has to end the members that exist only for the batch, and must spare those that another living job needs."""
+    for job in batch.needs:
+        if not (job.own and job.alive):
+            job.replaced |= sure and job.own and world.model.waiters(job) == [batch]
+            job.doubtful |= job.own and not job.replaced
+            _replace_members(world, job, sure=False)
+            continue
+        view, others = world.client.get(job.id), [each for each in world.model.waiters(job) if each is not batch]
+        reasons = [row.get("reason") or row.get("cancel_reason") or "" for row in (*view.history, *view.runs)]
+        ended = any(reason.startswith("cancelled by job") for reason in reasons)
+        expect(ended or others or not sure or job.cancelled, f"{batch} is replaced, but its member {job} goes on")
+        if ended:
+            job.cancel()
+            job.replaced = True
+        else:
+            job.doubtful = True
+        _replace_members(world, job, sure=sure and ended)
 
 
 @step(0.5)
@@ -137,7 +160,7 @@ def _note_declared(world: World, app: App, rows: dict[str, Any], edited: set[str
         if job.alive and job.id not in rows:
             job.over = True
             if name in edited:
-                job.cancel(running=False)
+                job.cancel()
     for id_, row in rows.items():
         name = row["name"]
         if id_ not in jobs:

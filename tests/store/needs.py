@@ -236,6 +236,14 @@ def test_a_cancel_by_filter_takes_a_job_before_its_members(batches: Batches, mon
     assert (started, len(done.targets)) == ([], 3)
 
 
+def test_a_cycle_that_an_earlier_release_has_stored_can_be_cancelled(batches: Batches) -> None:
+    first = batches.submit(Submission(_call("a"), after("1h")))
+    second = batches.submit(first)
+    batches.house.run(transaction()(batches.store.add_edges)([Edge(first, 1, second, regardless=False)]))
+    batches.client.cancel(first, members=True)
+    assert list(batches.client.jobs()) == []
+
+
 def test_a_batch_stops_growing_at_every_depth_after_its_cancel(batches: Batches) -> None:
     last = batches.submit(Submission(_call("merge"), needs=[_call("a")]))
     batches.start()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from graphlib import TopologicalSorter
+from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING, Protocol
 
 from rota.sched.base.errors import Refused
@@ -61,10 +61,13 @@ def above(store: Edges, ids: Iterable[str]) -> Steps[list[Edge]]:
 
 def top_down(edges: Iterable[tuple[str, str]]) -> list[str]:
     """The jobs of these pairs of waiter and member, each after all of its waiters."""
-    order = TopologicalSorter[str]()
-    for waiter, member in edges:
+    order, pairs = TopologicalSorter[str](), list(edges)
+    for waiter, member in pairs:
         order.add(member, waiter)
-    return list(order.static_order())
+    try:
+        return list(order.static_order())
+    except CycleError:  # earlier releases could store one, and users have to be able to cancel it
+        return list(dict.fromkeys(job for pair in pairs for job in pair))
 
 
 def abandoned(store: Edges, waiters: Collection[str]) -> Steps[set[str]]:

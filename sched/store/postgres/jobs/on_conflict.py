@@ -63,7 +63,7 @@ DROP = f"""
 with x as materialized (
   select r.job_id as id, r.scheduled_for as tick, {_WHY} as why
   from unnest(%(ids)s::uuid[]) j(id) join rota.run r on r.job_id >= j.id and r.job_id <= j.id
-  where r.{PENDING} and (r.begun_at is not null or r.lineage is not null) and {IS_STOPPED} for update of r skip locked
+  where r.{PENDING} and {IS_STOPPED} for update of r skip locked
 ),
 gone as (delete from rota.run r using x where {SAME_RUN} returning r.*, x.why),
 past as (
