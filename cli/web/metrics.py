@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 from prometheus_client.core import GaugeMetricFamily
@@ -18,7 +19,8 @@ NAMES = 100
 """At most this many queues and limits get metrics of their own: those with the most messages or held runs."""
 
 
-class Collector(NamedTuple):
+@dataclass(eq=False)
+class Collector:
     """Turns the status into metrics."""
 
     view: StatusView

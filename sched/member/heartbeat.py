@@ -153,7 +153,7 @@ class Heartbeat(threading.Thread):
         """
 
     def run(self) -> None:
-        pause = min(0.5, self._beat)  # schedulers need the figures of a new member soon, such as its weights
+        pause = self._beat / 10  # schedulers need the figures of a new member soon, such as its weights
         while not self._ending.wait(pause):
             try:
                 self._ping_loop(pause)

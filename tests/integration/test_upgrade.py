@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -10,7 +11,7 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 from app import app
-from rota import Call, Client, Refused, after
+from rota import Client, Refused
 from rota.sched.store.postgres import versions as schema
 
 from tests import forks, previous, trust
@@ -172,20 +173,31 @@ def test_each_fact_moves_to_its_own_place_and_old_programs_can_store_none_in_the
         assert (old("redrive_all"), [run["args"] for run in client.dead()]) == (None, [{"tag": "third"}])
 
 
-def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_fleet):
-    fleet, echo = old_fleet, Call("echo", {"value": "done"}, app.name)
+SUBMIT_BATCH = f"""
+import sys
+from rota import Call, Client, after
+with Client.open(sys.argv[1]) as client:
+    echo = Call("echo", {{"value": "done"}}, {app.name!r})
+    slow = client.submit(echo, after("1h"))
+    print(slow.id, client.submit(echo, needs=[echo, slow], retry={{"attempts": 2}}).id)
+"""
+
+
+def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(release, old_fleet):
+    fleet = old_fleet
     members = start(fleet)
+    slow, last = subprocess.check_output(
+        [release / ".venv/bin/python", "-P", "-c", SUBMIT_BATCH, fleet.store], text=True
+    ).split()
     with Client.open(fleet.store) as client:
-        slow = client.submit(echo, after("1h"))
-        last = client.submit(echo, needs=[echo, slow], retry={"attempts": 2})
         fleet.until("a member", lambda: fleet.value("select count(outcome) from rota.need") == 1)
         for member in members:
             stop(member)
         fleet.program = (ROTA,)
         migrate(fleet.program, fleet.store)
         start(fleet)
-        assert client.get(last.id).history == []
-        fleet.rota("update", slow.id, "--in", "0s")
+        assert client.get(last).history == []
+        fleet.rota("update", slow, "--in", "0s")
         assert client.wait(last, BOUND) == "done"
 
 

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 ERROR = json.dumps({"attempt": 1, "type": "TimeoutError", "message": "no answer"})
 TRIGGERS = """
 select count(*) from pg_trigger t join pg_class c on c.oid = t.tgrelid
-where c.relname ~ '^(job|run|queue|history)' and t.tgname <> 'keep_waiting'
+where c.relname ~ '^(job|run|queue|history)' and t.tgname not in ('keep_waiting', 'move_ties')
 """
-"""Counts the triggers on the way of a run. `keep_waiting` is only for updates of a due time, which no run makes."""
+"""Counts the triggers on the way of a run. Those that it leaves out are for users' changes and for jobs with ties, not for events."""
 
 
 def switch(house: PostgresHouse, *types: str, on: bool = True) -> None:

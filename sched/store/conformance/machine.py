@@ -124,6 +124,7 @@ class Run:
     dispatch: the number of its valid message, or 0 if there is none.
     due: the earliest time to begin it.
     held: whether it waits for another run of its job.
+    last: it was cancelled during its attempt, and gets no further one.
     """
 
     dispatch: int
@@ -135,6 +136,7 @@ class Run:
     retrying: bool = False
     stop_requested: bool = False
     held: bool = False
+    last: bool = False
 
     @property
     def state(self) -> State:
@@ -249,7 +251,7 @@ class Protocol(RuleBasedStateMachine):
         for key in idle:
             self._ended(key, "cancel")
         for run in busy:
-            run.stop_requested = run.stop_requested or running
+            run.stop_requested, run.last = run.stop_requested or running, True
 
     @precondition(lambda self: self.dead)
     @rule(n=nth, discard=rarely, lost=rarely)
@@ -449,8 +451,8 @@ class Protocol(RuleBasedStateMachine):
         for key in poisoned:
             self._ended(key, "poison")
         for key in requeued:
-            self.runs[key].returned("lose")
             self.runs[key].losses += 1
+            self._returned(key, "lose")
 
     def _something_runs(self, n: int) -> None:
         """Makes sure that there is a running attempt for the steps that need one."""
@@ -602,7 +604,9 @@ class Protocol(RuleBasedStateMachine):
         mine = mine and run is not None and not run.stop_requested
         assert refused.keys() == (set() if mine else {key}), "the write is fenced"
         if run is not None and mine:
-            run.returned("fail" if kind == "retry" else kind, due=None if fate == "release" else self.now + DELAY)
+            self._returned(
+                key, "fail" if kind == "retry" else kind, due=None if fate == "release" else self.now + DELAY
+            )
         return refused.get(key)
 
     @rule(n=nth)
@@ -620,10 +624,15 @@ class Protocol(RuleBasedStateMachine):
             if run.stop_requested:
                 self._ended(key, "cancel")
             else:
-                run.returned("release")
+                self._returned(key, "release")
         w.doubtful.clear()
 
     # Invariants.
+
+    def _returned(self, key: RunKey, event: str, *, due: float | None = None) -> None:
+        self.runs[key].returned(event, due=due)
+        if self.runs[key].last:
+            self._ended(key, "cancel")
 
     def _ended(self, key: RunKey, event: str) -> None:
         place = self._place(key)

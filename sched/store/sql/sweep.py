@@ -10,6 +10,7 @@ from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.limits.declarations import settle_limits
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.on_conflict import without_stopped
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Swept
 
@@ -61,7 +62,8 @@ def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after
         moved.append(again)
         if event == "poison":
             deaths.append(again.to_death())
-    yield from store.write(moved)
+    stopped = yield from without_stopped(moved, now)
+    yield from store.write(stopped.get(run.key, run) for run in moved)
     return Swept.of(dead, counts, deaths)
 
 

@@ -36,6 +36,7 @@ from rota.sched.store.postgres.fragments import (
     with_error,
 )
 from rota.sched.store.postgres.jobs.limits import REQUEST_REGATING
+from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.transaction import Query, Rows, Steps, transaction
 from rota.sched.store.values import Swept
 
@@ -225,6 +226,7 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
     done: dict[str, Rows] = defaultdict(list)
     for event, refs in moves.items():
         done[event] = yield Query(_MOVES[event], _named(refs, event))
+    yield from drop_stopped([job_id for job_id, *_ in moves.get("lose", ())])
     if len(found) == PORTION or sum(map(len, done.values())) < len(found):
         yield Query(AGAIN)  # the next sweep takes the rest
     if limits := (yield from unsettled(store)):  # that takes a transaction, so `fire` does it
