@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rota import NoRetry, RetryAfter, Snooze
 
 from tests.crossings.apps import VERSIONS, title
-from tests.crossings.dice import Impossible, step
+from tests.crossings.dice import DEPTH, Impossible, step
 from tests.crossings.world import Message
 
 if TYPE_CHECKING:
@@ -52,6 +52,15 @@ def fail(world: World, dice: Dice) -> None:
         errors += [RetryAfter("5m", limit=whose) for whose in ((True, "key") if limit.key else (True,))]
     world.say("an attempt fails")
     world.end(attempt, dice.choice(errors))
+
+
+@step(2, always=True, since=DEPTH)
+def fail_for_good(world: World, dice: Dice) -> None:
+    """An attempt whose end matters to other jobs fails, mostly for good."""
+    jobs = {each: each.message.run.job for each in world.attempts}
+    attempt = dice.one(each for each, job in jobs.items() if job.key or job.own or job.cancelled)
+    world.say("an attempt fails")
+    world.end(attempt, NoRetry("never") if dice.chance(0.7) and not jobs[attempt].cancelled else ValueError())
 
 
 @step(3)

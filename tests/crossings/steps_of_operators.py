@@ -89,6 +89,21 @@ def cancel_job(world: World, dice: Dice) -> None:
     job.cancel()
 
 
+@step(1.5, since=DEPTH)
+def cancel_running(world: World, dice: Dice) -> None:
+    job = dice.one(each.message.run.job for each in world.attempts if not each.message.run.job.declared)
+    world.say(f"cancel {job}, and let its attempt go on")
+    world.client.cancel(job.id)
+    job.cancel()
+
+
+@step(1, since=DEPTH)
+def pause_schedule(world: World, dice: Dice) -> None:
+    job = dice.one(job for job in living(world) if job.hours and not job.paused)
+    world.say(f"pause {job}")
+    job.paused |= changes(world, job, lambda: world.client.pause(job.id))
+
+
 @step(0.5)
 def trigger(world: World, dice: Dice) -> None:
     job = dice.one(job for job in living(world) if job.recurring and not job.alone)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from rota import Conflict, after, cron
 
 from tests.crossings.apps import VERSIONS, title
-from tests.crossings.dice import Impossible, step
+from tests.crossings.dice import DEPTH, Impossible, step
 from tests.crossings.model import HISTORY, Job, expect
 
 if TYPE_CHECKING:
@@ -100,6 +100,15 @@ def submit_with_key(world: World, dice: Dice) -> None:
         other.kept_out = other.run().state == "dead"
     note(world, job, ref, later)
     world.model.holders[job.key] = job
+
+
+@step(4, since=DEPTH)
+def keep_after_death(world: World, dice: Dice) -> None:
+    other = dice.one(job for job in world.model.holders.values() if job.run().state == "dead")
+    job, call = draft(world, dice, key=other.key, replaces=other.replaces)
+    world.say(f"submit {job} {job.args} with the key of {other}, which is dead, and on_conflict=keep")
+    note(world, job, world.client.submit(call, key=job.key, on_conflict="keep"))
+    other.kept_out, world.model.holders[job.key] = True, job
 
 
 def _replace_members(world: World, batch: Job, *, sure: bool) -> None:
