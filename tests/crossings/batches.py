@@ -226,8 +226,6 @@ class JobsWaitForTheirMembers(Promise):
             self._release(job)
         else:
             expect(not self.world.settled, f"{job} still waits for its members")
-            at_once = [str(each) for each in failed if each.cancelled and not (each.run().published or each.replaced)]
-            expect(not at_once or any(each.own for each in failed), f"the cancel of {at_once} has not reached {job}")
 
     def _check_explanation(self, job: Job) -> None:
         """Once for each state of the members, `explain` has to count those that are left, and to name a dead one."""

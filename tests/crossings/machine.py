@@ -95,7 +95,7 @@ def _clear_the_way(world: World) -> None:
 def _run_the_rest(world: World) -> None:
     """Every run that is alive has to succeed. Under the tightest limit, one of them starts in each round."""
     left = world.model.runs("pending")
-    for _ in range(2 * len(left) + 5):
+    for _ in range(2 * len(left) + 5 + len(list(world.client.runs()))):  # the model does not know held ticks
         if not left:
             return
         due = min((run.due for run in left if not run.job.waits), default=world.now)

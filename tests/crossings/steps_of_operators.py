@@ -87,6 +87,9 @@ def cancel_job(world: World, dice: Dice) -> None:
     world.say(f"cancel {job} with running={running}")
     world.client.cancel(job.id, running=running)
     job.cancel()
+    for waiter in world.model.waiters(job):
+        if waiter.waits and waiter.alive and not (waiter.regardless or job.alive):
+            expect(world.client.get(waiter.id).state == "cancelled", f"the cancel has not reached {waiter}")
 
 
 @step(1.5, since=DEPTH)
