@@ -1452,4 +1452,52 @@ MUTATIONS = (
         (Edit("sched/store/common/on_conflict.py", "for part in parts:", "for part in ():"),),
         (CONFORMANCE + "test_a_replacement_ends_the_members_that_exist_only_for_the_batch",),
     ),
+    Mutation(
+        "crossing-retry-after-a-cancel",
+        0,
+        (Edit("sched/store/sql/on_conflict.py", "whys.get(run.job_id, run.cancel_reason)", "whys.get(run.job_id)"),),
+        (f"{CROSSINGS}[400100]",),
+    ),
+    Mutation(
+        "crossing-redrive-ignores-the-key",
+        0,
+        (Edit("sched/store/common/redrive.py", "if going[its_key] != key.job_id:", "if False:"),),
+        (f"{CROSSINGS}[400110]",),
+    ),
+    Mutation(
+        "crossing-backfill-ignores-the-pause",
+        0,
+        (Edit("sched/store/sql/held.py", " or run.backfill)", ")"),),
+        (f"{CROSSINGS}[400170]",),
+    ),
+    Mutation(
+        "crossing-replace-spares-members",
+        0,
+        (Edit("sched/store/common/on_conflict.py", "for part in parts:", "for part in ():"),),
+        (f"{CROSSINGS}[400111]",),
+    ),
+    Mutation(
+        "crossing-cancel-takes-members-first",
+        0,
+        (Edit("sched/client/cancel.py", "return [*first, *rows]", "return [*rows]"),),
+        (f"{CROSSINGS}[400101]",),
+    ),
+    Mutation(
+        "crossing-cancel-waits-for-the-scan",
+        0,
+        (
+            Edit(
+                "sched/store/common/changes/__init__.py",
+                "if (done.job or done.runs) and store.keeps_needs:",
+                "if False:",
+            ),
+        ),
+        (f"{CROSSINGS}[400110]",),
+    ),
+    Mutation(
+        "crossing-update-drops-in-silence",
+        0,
+        (Edit("sched/client/write_methods.py", "if edited.dropped:", "if False:"),),
+        (f"{CROSSINGS}[400104]",),
+    ),
 )
