@@ -11,6 +11,7 @@ from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
 from rota.sched.model.edits import change_text
 from rota.sched.model.needs import is_waiting
+from rota.sched.model.policy import stored_field
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -216,7 +217,7 @@ def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: b
 def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
     running = run["state"] == "running"
     if running:
-        timeout = (run["policy"] or {}).get("timeout") or (handler.options.get("timeout") if handler else None)
+        timeout = stored_field(run["policy"], "timeout") or (handler.options.get("timeout") if handler else None)
         yield f"  begun at {run['begun_at']} by member {run['owner']}" + (f", timeout {timeout:g} s" if timeout else "")
     elif waits := run.get("waits"):
         more = f", {count_text(waits['ahead'], 'run')} ahead of it" if waits["ahead"] else ""

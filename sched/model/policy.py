@@ -161,6 +161,11 @@ def given(values: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
+def stored_field(policy: object, name: str) -> Any:
+    """Returns a field of the policy in a row. None if it has none, or if someone has edited the policy into another kind of value."""
+    return policy.get(name) if isinstance(policy, dict) else None
+
+
 def to_columns(whole: Mapping[str, Any] | None) -> dict[str, Any]:
     """Returns the column `policy`, as JSON text, and those of TIES, for the result of `Policy.to_json`."""
     rest = dict(whole or {})

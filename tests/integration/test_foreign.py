@@ -51,6 +51,14 @@ def write(fleet, table, columns):
     return job_id
 
 
+def test_a_running_run_is_shown_although_its_policy_is_a_number(store_url, broker_url, tmp_path):
+    with fleet_on(store_url, broker_url, tmp_path) as fleet:
+        running = {"state": "'running'", "owner": "1", "fence": "1", "begun_at": "now()", "ready_at": "null"}
+        job_id = write(fleet, "run", {"policy": "'5'", **running})
+        shown = CliRunner().invoke(app, ["show", job_id], env=fleet.env)
+        assert (shown.exit_code, "running" in shown.output) == (0, True), shown.output
+
+
 def test_an_odd_row_affects_no_other_row(store_url, broker_url, tmp_path):
     """All rows of odd_rows.py are due at once, next to sound ones in each partition. One scheduler and one worker handle them."""
     with fleet_on(store_url, broker_url, tmp_path) as fleet:

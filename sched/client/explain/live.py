@@ -21,6 +21,7 @@ from rota.sched.client.explain.reasons import (
 )
 from rota.sched.model.attempts import WORKS_ON
 from rota.sched.model.limits.held import is_paused
+from rota.sched.model.policy import stored_field
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -105,7 +106,7 @@ def _limit(run: Row, cause: Row) -> Reason:
     if limit == "replaced" and cause.get("ended"):
         return Reason("due", f"{run_text(run)} waits for its turn. The job that it replaces has ended.", "rota status")
     if limit == "replaced":
-        before = (run["policy"] or {}).get("after")
+        before = stored_field(run["policy"], "after")
         text = f"{run_text(run)} waits for the job that it replaces, which finishes its attempt first."
         return Reason("replaces", text, f"rota explain {before}" if before else "rota runs --state running")
     text = f"Limit {limit} has held {run_text(run, 'the')} since {time_text(run['due_at'])}: {why}."

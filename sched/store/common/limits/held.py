@@ -17,6 +17,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.model.edits import Pause, PauseResult
 from rota.sched.model.limits import held
 from rota.sched.model.limits.gates import JOB
+from rota.sched.model.policy import stored_field
 from rota.sched.store.optional import HeldChanges
 from rota.sched.store.views import Filter
 
@@ -60,7 +61,12 @@ def take_back(store: Holding, job_id: str) -> Steps[bool]:
 def _is_tick(store: Holding, run: Row) -> Steps[bool]:
     """Whether a run shows that it belongs to a schedule. The only run of an ended schedule may not, and is like a one-off job."""
     takes_turns = any(gate[0] == JOB + run["job_id"] for gate in (run["limits"] or [])[1:])
-    if takes_turns or run["catchup"] or run["missed"] or {"app", "expect"} & set(run["policy"] or ()):
+    if (
+        takes_turns
+        or run["catchup"]
+        or run["missed"]
+        or any(stored_field(run["policy"], name) for name in ("app", "expect"))
+    ):
         return True
     kinds: tuple[RowKind, ...] = ("job", "run", "dead", "history")
     found = 0
