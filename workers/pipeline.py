@@ -23,12 +23,12 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import random
 import time
 from collections import Counter, deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Superseded, Unreachable
 from rota.sched.base.ids import RunKey
 from rota.sched.broker import parked
@@ -270,7 +270,7 @@ class Pipeline:
             if isinstance(value, End):
                 end = value  # judged by the process of an isolated handler
             else:
-                end = judge(attempt, value, error, random.random(), now - attempt.began)  # noqa: S311 - jitter
+                end = judge(attempt, value, error, CHANCE.random(), now - attempt.began)
             if attempt.given_up and attempt.run.limited:
                 self._stuck[attempt], attempt.progress = (end, error), _WORKS_ON
             else:
@@ -305,7 +305,7 @@ class Pipeline:
     def _write_failed(self, attempt: Attempt, error: BaseException) -> None:
         """Ends an attempt as if its handler had raised the error of its writes."""
         elapsed = time.monotonic() - attempt.began
-        self._pass_on(attempt, judge(attempt, None, error, random.random(), elapsed), error)  # noqa: S311 - jitter
+        self._pass_on(attempt, judge(attempt, None, error, CHANCE.random(), elapsed), error)
 
     def _end(self, attempt: Attempt, end: End) -> None:
         """Passes on the end of an attempt. A run with limits waits for its retry in the store, so that it takes no slot."""

@@ -7,12 +7,12 @@ import ctypes
 import logging
 import math
 import os
-import random
 import signal
 import sys
 import time
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import StoreFault, Unreachable
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class Backoff:
 
     def pause(self) -> float:
         pause, self._next = self._next, min(self._last, self._next * 2)
-        return pause * random.uniform(0.5, 1)  # noqa: S311 - jitter, no secret
+        return pause * CHANCE.uniform(0.5, 1)
 
 
 def hide_environment() -> None:

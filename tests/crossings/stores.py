@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from rota.sched.base import ids
+from rota.sched.base.chance import CHANCE
 from rota.sched.store import open_store
 from rota.sched.store.postgres.jobs.lanes import START as LONG_AGO
 from rota.sched.store.sql.store import SqlStore
@@ -71,8 +72,8 @@ class Postgres:
 @contextmanager
 def seeded_store(url: str, seed: int) -> Iterator[Sqlite | Postgres]:
     with ExitStack() as stack:
-        stack.callback(random.setstate, random.getstate())
-        random.seed(seed)
+        stack.callback(CHANCE.setstate, CHANCE.getstate())
+        CHANCE.seed(seed)
         milliseconds = itertools.count(int(START.timestamp() * 1000))
         stack.enter_context(patch.object(ids, "time", SimpleNamespace(time_ns=lambda: next(milliseconds) * 10**6)))
         system = SimpleNamespace(urandom=random.Random(seed).randbytes, getpid=int)

@@ -1076,7 +1076,7 @@ MUTATIONS = (
         (
             Edit(
                 PIPELINE,
-                "self._pass_on(attempt, judge(attempt, None, error, random.random(), elapsed), error)",
+                "self._pass_on(attempt, judge(attempt, None, error, CHANCE.random(), elapsed), error)",
                 'self._end(attempt, attempt.end("succeeded"))',
             ),
         ),

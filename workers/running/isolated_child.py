@@ -14,7 +14,6 @@ import json
 import math
 import os
 import pickle
-import random
 import signal
 import struct
 import sys
@@ -28,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.apps.load_app import load_app
 from rota.sched.apps.several_apps import picker
+from rota.sched.base.chance import CHANCE
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.heartbeat import Trust
@@ -179,7 +179,7 @@ class _Child:
             value, error = attempt.variables.run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
-        attempt.over, attempt.returned, jitter = True, error is None, random.random()  # noqa: S311 - jitter
+        attempt.over, attempt.returned, jitter = True, error is None, CHANCE.random()
         end = end_alone(
             self._pools, attempt, judge(attempt, value, error, jitter, time.monotonic() - attempt.began), jitter
         )

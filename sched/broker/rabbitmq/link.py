@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Publish
@@ -177,7 +177,7 @@ class BrokerLink:
             self._news.set()
             failures = 0 if loop.time() - began > STABLE else failures + 1
             longest = BACKOFF_LAST if isinstance(self._error, _FINAL) else BACKOFF_FIRST * 2.0 ** min(failures, 10)
-            await asyncio.sleep(min(BACKOFF_LAST, longest) * random.uniform(0.5, 1))  # noqa: S311 - jitter
+            await asyncio.sleep(min(BACKOFF_LAST, longest) * CHANCE.uniform(0.5, 1))
 
     async def _live(self) -> NoReturn:
         """Opens one connection and serves until it ends. Raises the reason for its end."""

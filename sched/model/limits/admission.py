@@ -9,10 +9,10 @@ A plan sees all groups of a limit with few keys. Of a limit with many, it sees o
 from __future__ import annotations
 
 import math
-import random
 from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.sched.base.chance import CHANCE
 from rota.sched.model.limits import JOB, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS
 from rota.sched.model.limits.gauge import SLACK, measure, wait_of
@@ -134,7 +134,7 @@ class _Line:
     def _by_lot(self, groups: list[HeldGroup]) -> list[HeldGroup]:
         if not self.weights:
             return groups
-        lots = {group.queue: random.expovariate(self.weights.get(group.queue, 1)) for group in groups}
+        lots = {group.queue: CHANCE.expovariate(self.weights.get(group.queue, 1)) for group in groups}
         return sorted(groups, key=lambda group: lots[group.queue])
 
 
@@ -179,7 +179,7 @@ class _Plan:
 
     def serve(self, lines: Sequence[_Line], most: int) -> None:
         """Starts runs until there are `most`, or no line has room."""
-        waiting = deque(random.sample(lines, len(lines)))  # limits that share a queue or tenant have no order
+        waiting = deque(CHANCE.sample(lines, len(lines)))  # limits that share a queue or tenant have no order
         room = most - self.take.total()
         while waiting and room > 0:
             line = waiting.popleft()

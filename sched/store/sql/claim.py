@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import random
 from datetime import datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import NAME, RunKey
 from rota.sched.model.run import Run, claimed
@@ -69,7 +69,7 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
     due = {queue for (_, queue), at in next_due.items() if at <= now}
     runs: list[Run] = []
     new: set[RunKey] = set()
-    for queue in random.sample(sorted(due), len(due)):  # no queue always comes first
+    for queue in CHANCE.sample(sorted(due), len(due)):  # no queue always comes first
         share = max(16, limit // len(due))
         jobs = yield from _claim_jobs(store, queue, now, min(share, limit - len(runs)))
         new.update(run.key for run in jobs)

@@ -10,12 +10,12 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import math
-import random
 import threading
 import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Unreachable
 from rota.sched.store.common.forbid_commit import is_async, with_driver
 from rota.sched.store.transaction import Steps, transaction
@@ -101,7 +101,7 @@ class Headroom:
             return True
         now = time.monotonic()
         self._given_way += now >= self._closed_until
-        self._closed_until = now + self._pause * random.uniform(0.5, 1.5)  # noqa: S311 - jitter
+        self._closed_until = now + self._pause * CHANCE.uniform(0.5, 1.5)
         self._crowded_until, self._pause = now + CROWDED_SECONDS, min(PAUSES[1], 2 * self._pause)
         return False
 
