@@ -376,12 +376,23 @@ class Pipeline:
                 self.messages.ack(delivered)
             case _ if standing.dispatch != delivered.work.dispatch:  # the run has a newer message
                 self.messages.ack(delivered)
+            case _ if standing.early and standing.seconds < 1:  # the delay ladder counts whole seconds
+                self.messages.deferring.add(delivered)
+                asyncio.get_running_loop().call_later(standing.seconds, self._try_again, delivered)
             case "waiting" if not (standing.seconds or standing.locked):
                 self.put(delivered)
             case state:
                 if state not in ("waiting", "running", "retrying", "held"):
                     of_later_release(state)
                 self.messages.defer(delivered, max(1.0, standing.seconds))
+
+    def _try_again(self, delivered: DeliveredRun) -> None:
+        self.messages.deferring.discard(delivered)
+        if self.slots.open:
+            self._inbox.put_back([delivered])
+            self._wake.set()
+        else:
+            self.messages.give_back([delivered])
 
     def _refused(self, attempt: Attempt, end: End, standing: Standing) -> None:
         """Handles a rejected end: the run has another fence by now, it is locked, or a user has requested a cancel."""

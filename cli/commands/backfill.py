@@ -82,4 +82,4 @@ def _print_counts(result: Backfilled, verb: str, rate: float | None, *, dry_run:
     if result.unfired:
         output.say(f"no scheduler has claimed the ticks from {result.unfired} on yet: `rota explain {job}` says why")
     if result.paused and runs:
-        output.say(f"the schedule is paused: runs with a limit or an overlap policy wait for `rota resume {job}`")
+        output.say(f"the schedule is paused: the runs wait for `rota resume {job}`")

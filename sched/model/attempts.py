@@ -35,6 +35,7 @@ class Begun(NamedTuple):
     limited: the run has limits, so it waits for a retry in the store, without a slot.
     unknown_at: the run's age in seconds, as text, when a worker first deferred it for an unknown argument. None after any other end.
     returned: the run has failed, or was snoozed, handed back or backfilled. So its lags are no delay.
+    paced: a rate has counted this begin as a start, so the handler has to start at once.
     """
 
     key: RunKey
@@ -55,6 +56,7 @@ class Begun(NamedTuple):
     limited: bool = False
     unknown_at: str | None = None
     returned: bool = False
+    paced: bool = False
 
 
 class Standing(NamedTuple):
@@ -63,6 +65,7 @@ class Standing(NamedTuple):
     state: None if the run no longer exists.
     seconds: the time until it makes sense to try again: the rest of the retry delay, or of the owner's lease.
     locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
+    early: the run may begin only after `seconds`, because of a rate.
     """
 
     state: State | None
@@ -73,6 +76,7 @@ class Standing(NamedTuple):
     cancel_requested: bool = False
     seconds: float = 0.0
     locked: bool = False
+    early: bool = False
 
 
 class Begins(NamedTuple):

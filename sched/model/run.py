@@ -455,6 +455,6 @@ def pause_without_handler(unknown_after: float) -> float:
 
 
 def with_limits(end: End, run: Run | None, limits: Iterable[StoredLimit]) -> End:
-    """A run with limits waits for its retry in the store, so that it passes them again."""
+    """A run with limits waits for its next attempt in the store, so that it passes them again."""
     limited = run and any(each.covers(run.queue, run.handler, run.tenant) for each in limits)
-    return end._replace(redispatch=True) if limited and end.kind in {"retry", "snooze"} else end
+    return end._replace(redispatch=True) if limited and end.kind in {"retry", "snooze", "release"} else end

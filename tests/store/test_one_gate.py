@@ -209,6 +209,39 @@ def test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker(pl
 
 
 @on_every_store
+def test_a_run_that_was_not_held_yet_waits_for_the_real_start_before_it(place):
+    house = place.house
+    gate = _Gate(house, Limit("imports", rate="1/h"))
+    house.submit(house.job())
+    (first,) = gate.claim()
+    house.bed.pass_time(3500)
+    (run,) = house.begin(gate.worker, first)
+    assert run.paced
+    gate.end(run)
+    house.bed.pass_time(200)
+    house.submit(house.job())
+    (second,) = gate.claim()
+    (standing,) = house.begins(gate.worker, second).refused.values()
+    assert (standing.state, standing.early, standing.dispatch) == ("waiting", True, second.dispatch)
+    assert 3000 < standing.seconds < 3400
+    house.bed.pass_time(standing.seconds)
+    assert len(house.begin(gate.worker, second)) == 1
+
+
+@on_every_store
+def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(place):
+    house = place.house
+    house.queues = ["mail", "other"]
+    gate, published = _Gate(house, Limit("imports", rate="1/h")), []
+    for queue in house.queues:
+        house.submit(house.job(queue=queue))
+        published += gate.claim()
+        house.bed.pass_time(3700)
+    begins = house.begins(gate.worker, *published)
+    assert ([run.key.job_id for run in begins.begun], len(published)) == ([published[0].job_id], 2)
+
+
+@on_every_store
 def test_only_a_run_that_needs_a_slot_keeps_others_out(place):
     house = place.house
     gate = _Gate(house, Limit("imports", rate="100/s"))

@@ -22,7 +22,7 @@ class Attempt:
 
     cancelled = given_up = isolated = False
     started = stopped = None
-    run = SimpleNamespace(key="run", attempt=1)
+    run = SimpleNamespace(key="run", attempt=1, paced=False)
     timed_out = attempts_module.Attempt.timed_out
 
     def __init__(self, call, *, is_async=False, timeout=None):

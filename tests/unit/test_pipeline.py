@@ -115,6 +115,27 @@ async def test_a_run_whose_handler_works_on_keeps_its_place_in_the_store_but_not
     assert [end.kind for _, end in pipeline._outbox] == ["retry"]
 
 
+@pytest.mark.parametrize("draining", [False, True])
+async def test_a_run_that_is_a_moment_too_early_for_its_rate_waits_in_the_worker(draining):
+    bench = Bench()
+    await bench.begin(Begins([], bench.stands("waiting", 1, seconds=0.001, early=True)))
+    assert (bench.pipeline.idle, bench.pipeline.waiting) == (False, 0)
+    bench.pipeline.slots.open = not draining
+    await until_async(lambda: bench.pipeline.idle)
+    assert (bench.consumer.settled, bench.pipeline.waiting) == ((["nack"], 0) if draining else ([], 1))
+    assert bench.publisher.published == []
+
+
+async def test_no_runs_pile_up_behind_one_with_a_rate_that_waits_for_a_thread(clock):
+    bench = Bench(paced=True)
+    free = bench.pipeline.slots
+    free._short.extend([clock.now] * 50)
+    free.fill([bench.attempt])
+    assert free.room() == 3
+    bench.attempt.started = clock.now
+    assert free.room() == 53
+
+
 async def test_a_run_that_the_store_begins_is_executed():
     bench = Bench()
     await bench.begin(Begins([bench.attempt.run], {}))

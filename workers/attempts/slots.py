@@ -47,6 +47,8 @@ class Slots:
         """The time when a run last began or ended."""
         self._short: deque[float] = deque()
         """The times when short runs ended within the last 0.1 s. The same number of runs may begin before slots are free."""
+        self._paced: list[Attempt] = []
+        """Attempts with a rate that have not started yet. No further runs may pile up behind them, and then start together."""
         self._threshold = Threshold()
 
     def room(self) -> int:
@@ -58,12 +60,14 @@ class Slots:
             self._short.popleft()
         self._threshold.follow(len(self._short))
         spared = len(self.locked) + self.spared()
-        return min(BATCH, max(0, self.concurrency + len(self._short) + spared - len(self.running)))
+        self._paced = [each for each in self._paced if not (each.started or each.released)]
+        ahead = 0 if self._paced else len(self._short)
+        return min(BATCH, max(0, self.concurrency + ahead + spared - len(self.running)))
 
     def worth_beginning(self) -> int:
         """The room, or 0 while it is so small that it should grow first. All slots are busy then, and runs that have begun wait for them."""
         room = self.room()
-        return room if room >= min(len(self._short) // 2, BATCH // 5) else 0
+        return room if self._paced or room >= min(len(self._short) // 2, BATCH // 5) else 0
 
     def full(self, seconds: float) -> bool:
         """Whether all slots are busy, and no run has begun or ended for this many seconds."""
@@ -71,6 +75,7 @@ class Slots:
 
     def fill(self, attempts: list[Attempt]) -> None:
         self.running.update({(each.run.key, each.run.fence): each for each in attempts})
+        self._paced += [each for each in attempts if each.run.paced]
         self._stir(time.monotonic())
 
     def free(self, attempts: list[Attempt]) -> None:

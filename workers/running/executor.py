@@ -89,6 +89,8 @@ class Executor:
             if isolated or attempt.in_loop:
                 attempt.variables = self._start_variables.copy()
                 self._tasks[attempt] = self._loop.create_task(self._run_async(attempt), context=attempt.variables)
+            elif attempt.run.paced:
+                self._todo.appendleft(attempt)
             else:
                 self._todo.append(attempt)
         self._call_thread()

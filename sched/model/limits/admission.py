@@ -17,6 +17,7 @@ from rota.sched.model.limits import JOB, rules_text
 from rota.sched.model.limits.circuit import KEY_ROW, LEVELS
 from rota.sched.model.limits.gauge import SLACK, measure, wait_of
 from rota.sched.model.limits.groups import HeldGroup, Slot, gates_in, shared_in, turn_in, turn_place
+from rota.sched.model.limits.pace import rates_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -78,6 +79,7 @@ class Turns(NamedTuple):
     probes: the groups whose runs try whether a service is back. Those that have not been tried for the longest time go first.
     stops: the windows that have run out of room, each with the place where it continues.
     recount: returns `states` for other numbers than those of `take`.
+    paced: the gates of the groups in `take` that have a rate.
     """
 
     take: Mapping[HeldGroup, int]
@@ -87,6 +89,7 @@ class Turns(NamedTuple):
     probes: Collection[HeldGroup] = ()
     stops: Mapping[str, str] = {}
     recount: Callable[[Mapping[HeldGroup, int]], States] | None = None
+    paced: Collection[str] = ()
 
     def states_after(self, started: Iterable[str]) -> States:
         """The new states if only runs with these gates have started. The others use up no start of a rate, and no probe."""
@@ -250,7 +253,8 @@ def plan(  # noqa: PLR0913 - all that a look has read
     soonest = min((wait_of(gauges, group) for group in +made.held), default=math.inf)
     probes = {group for group in made.take if _opened(gauges, group)}
     wait = max(PACE, min(AGAIN, soonest))
-    return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount)
+    paced = [group.limits for group in made.take if rates_of(limits, group.limits)]
+    return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced)
 
 
 # For people.

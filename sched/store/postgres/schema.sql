@@ -117,6 +117,7 @@ create table rota.run (
   limits text collate "C",                  -- a JSON array: the queue ("" while the run is paused), and each limit with its key; job:ID
                                             -- is open while that job has no run under way. It is text,
                                             -- so that an index orders equal ones together, and finds them by their start
+  paced boolean not null default false,     -- one of them had a rate at the admission, so the begin has to count its start
   -- The message.
   ready_at timestamptz,                     -- a scheduler gives the run a new dispatch number then; 9999-12-31 while it is held;
                                             -- null if it needs none
@@ -311,6 +312,12 @@ create table rota.limits (
   code jsonb not null default '{}',         -- the rules from the code
   own jsonb not null default '{}',          -- the rules that users have set, which override them
   state jsonb not null default '{}'         -- its pause, its breaker, and whose turn is next
+) with (fillfactor = 50);
+
+create table rota.latest_start (            -- the latest real start under each rate; sched/model/limits/pace.py has the rule
+  scope text primary key,                   -- a hash of the limit's name, with or without a key
+  began timestamptz not null,
+  matters timestamptz not null              -- housekeeping deletes the row after this time
 ) with (fillfactor = 50);
 
 create table rota.regating (                -- one row while schedulers apply a change of limits to the held runs

@@ -13,7 +13,7 @@ from rota.sched.model.states import is_pending, is_under_way, states_that, takes
 from rota.sched.store.common.limits.find_turns import look
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, in_portions
-from rota.sched.store.sql.held import unless_paused
+from rota.sched.store.sql.held import hold_paused
 from rota.sched.store.sql.limits import gates_of
 from rota.sched.store.sql.on_conflict import replacements, without_stopped
 from rota.sched.store.transaction import Query, Steps
@@ -116,7 +116,9 @@ def admit(store: Base, member: int, most: int) -> Steps[list[Run]]:
         runs += [Run(*row) for row in (yield Query(first.where(_r.limits == group.limits).limit(number)))]
     passed = yield from gates_of(store, runs)
     yield from store.write(run.withdrawn(rfc3339(at)) for run in runs if passed[run.key] != run.limits)
-    starting = yield from unless_paused([run for run in runs if passed[run.key] == run.limits])
+    runs = [run for run in runs if passed[run.key] == run.limits]
+    paused = yield from hold_paused(runs)
+    starting = [run for run in runs if run.key not in paused]
     if states := turns.states_after(str(run.limits) for run in starting):
         limits = yield from store.named_limits(list(states))
         yield from store.write_limits({name: replace(limits[name], state=state) for name, state in states.items()})

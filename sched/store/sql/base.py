@@ -58,6 +58,8 @@ class Base(FullStore):
     dialect: str
     closed: Collection[str] = ()
     """The queues that the latest claim skipped."""
+    paces = True
+    """Whether `begin` checks rates. In a sandbox, each run begins at the instant of its admission."""
     adjust: Callable[[datetime], datetime] = staticmethod(lambda now: now)
     """Replaces the time that the clock shows. Only for tests."""
 

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Begins, End, Standing
+from rota.sched.model.limits.groups import gates_in
+from rota.sched.model.limits.pace import pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
+from rota.sched.model.ways import checked_again
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
+from rota.sched.store.sql.held import hold_paused
 from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.sql.on_conflict import without_stopped
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -18,6 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
     from rota.sched.store.sql.base import Base
+
+_MAY_BE_PAUSED = checked_again("pause")
 
 
 @transaction()
@@ -44,6 +53,10 @@ def begin(
             unknown.append((run, dispatch))
         elif run.may_begin(dispatch, now):
             ready.append((yield from _with_checkpoint(run)))
+    paused = yield from hold_paused([run for run in ready if any(getattr(run, name) for name in _MAY_BE_PAUSED)])
+    runs |= paused
+    paced, early = yield from _count_starts(store, [run for run in ready if run.key not in paused])
+    ready = [run for run in ready if run.key not in paused and run.key not in early]
     fences = (yield from store.numbers(len(ready))) if ready else []
     begun = [run.begun(member, fence, now) for run, fence in zip(ready, fences, strict=True)]
     missing = yield from _lack([run for run, dispatch in unknown if run.dispatch == dispatch], now, unknown_after)
@@ -52,12 +65,29 @@ def begin(
     taken = {run.key for run in begun}
     refused = yield from _standings([key for key, _ in refs if key not in taken], runs | locked, now)
     refused |= {key: refused[key]._replace(locked=True) for key in locked}
+    refused |= {key: refused[key]._replace(seconds=wait, early=True) for key, wait in early.items()}
     pause = pause_without_handler(unknown_after)
     for run, _ in unknown:
         if refused[run.key].state is not None:
             refused[run.key] = refused[run.key]._replace(seconds=max(pause, refused[run.key].seconds))
     deaths = [run.to_death() for run in missing if not run.live]
-    return Begins([run.to_begun() for run in begun], refused, len(late), deaths)
+    return Begins([run.to_begun()._replace(paced=run.key in paced) for run in begun], refused, len(late), deaths)
+
+
+def _count_starts(store: Base, runs: Iterable[Run]) -> Steps[tuple[Collection[RunKey], dict[RunKey, float]]]:
+    """Returns the runs that have a rate, and the seconds that those have to wait which are too early."""
+    gates = {run.key: run.limits for run in sorted(runs, key=attrgetter("due_at")) if run.limits and store.paces}
+    limits = yield from store.named_limits({name for each in gates.values() for name, _ in gates_in(each)})
+    if not (paced := {key: rates for key, each in gates.items() if (rates := rates_of(limits, each))}):
+        return (), {}
+    yield from store.numbers(0)  # one begin at a time
+    s = t.latest_start.c
+    rows = yield from in_portions(sa.select(s.scope, s.began).where(s.scope.in_(KEYS)), set().union(*paced.values()))
+    early, starts = pace(paced, dict(rows), datetime.fromisoformat((yield from store.now())).timestamp())
+    if starts:
+        yield from in_portions(Delete(t.latest_start).where(s.scope.in_(KEYS)), [each.scope for each in starts])
+        yield Query(sa.insert(t.latest_start), [each._asdict() for each in starts])
+    return paced, early
 
 
 def _lack(runs: Iterable[Run], now: str, after: float) -> Steps[list[Run]]:
@@ -91,7 +121,7 @@ def _settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
         runs, locked = (yield from store.runs_of(keys)), dict[RunKey, Run]()
     else:
         runs, locked = yield from store.free_runs_of(keys)
-    if any(end.kind in {"retry", "snooze"} for end in ends):
+    if any(end.kind in {"retry", "snooze", "release"} for end in ends):
         limits = yield from limits_of(store, runs.values())
         ends = [with_limits(end, run, limits(run)) if (run := runs.get(end.key)) else end for end in ends]
     now, before = (yield from store.now()), dict(runs)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.base.ids import RunKey
 from rota.sched.model.job import INHERITED
+from rota.sched.model.limits.gates import gates
 from rota.sched.model.limits.held import NO_QUEUE, with_queue
 from rota.sched.model.run import expiry
 from rota.sched.store.sql import tables as t
@@ -66,15 +67,22 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
     )
 
 
-def unless_paused(admitted: Sequence[Run]) -> Steps[list[Run]]:
-    """Keeps the admitted runs of paused schedules held, and returns the others. Triggers and redrives during the pause go on.
+def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
+    """Holds those of these locked runs that the pause of their schedule stops, and returns them.
 
-    A change that has locked the schedule may be a resume which has not seen the run. The run then only waits for another turn.
+    Triggers and redrives during the pause are due after it, and go on. A change that has locked the schedule may be a resume which
+    has not seen the run. The run then only waits for another turn.
     """
-    since = dict((yield from in_portions(_PAUSED, {run.job_id for run in admitted})))
-    stopped = {run.key: run for run in admitted if (at := since.get(run.job_id)) and (run.due_at < at or run.backfill)}
-    if stopped:
-        locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
-        sure = [run for run in stopped.values() if run.job_id in locked]
-        yield from Base.replace_rows([run.held(with_queue(json.loads(str(run.limits)), NO_QUEUE)) for run in sure])
-    return [run for run in admitted if run.key not in stopped]
+    since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
+    stopped = [run for run in runs if (at := since.get(run.job_id)) and (run.due_at < at or run.backfill)]
+    if not stopped:
+        return {}
+    locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
+    held = {}
+    for (
+        run
+    ) in stopped:  # a held run needs a gate: one without limits gets that of its job, until it passes its limits again
+        limits = json.loads(str(run.limits or gates((), run, alone=True)))
+        held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.job_id in locked else run.queue))
+    yield from Base.replace_rows([*held.values()])
+    return held

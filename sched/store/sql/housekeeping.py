@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
@@ -60,6 +61,7 @@ def _forget(store: Base, keep: float, before: str) -> Steps[int]:
         yield from store.forget(gone)
     yield from _forget_keys(now)
     yield from _forget_checkpoints()
+    yield Query(sa.delete(t.latest_start).where(t.latest_start.c.matters < datetime.fromisoformat(now).timestamp()))
     for table in (t.replaced_job, t.key_runner, t.former_key):
         yield from _forget_with_jobs(table)
     yield from _forget_with_jobs(t.former_name, t.former_name.c.until < now)

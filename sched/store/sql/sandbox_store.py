@@ -35,7 +35,7 @@ _AWAITED = (AsyncConnection, AsyncSession, async_scoped_session, AsyncEngine)
 class SandboxStore(SqlStore):
     """An SQLite store in `file`, which need not survive a power failure."""
 
-    durable = False
+    durable = paces = False
     committed: Callable[[], None] | None = None
     """An eager sandbox sets this. It is called after the commit of a connection that a request has used."""
 

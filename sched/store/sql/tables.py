@@ -58,7 +58,8 @@ _TYPES = {
         sa.Boolean(),
     ),
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
-    "expect": sa.Double(),
+    **dict.fromkeys(("expect", "began", "matters"), sa.Double()),
+    "scope": sa.String(36),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
 
@@ -169,6 +170,8 @@ former_name = _table("former_name", "id", "job_id until")
 applied_schedule = _table("applied_schedule", "id", "memories")
 replaced_job = _table("replaced_job", "job_id", "replacement")
 key_runner = _table("key_runner", "id", "job_id")
+latest_start = _table("latest_start", "scope", "began matters")
+"""The latest real start under each rate (`sched/model/limits/pace.py`)."""
 former_key = _table("former_key", "job_id", "id request")
 regating = _table("regating", "name", "again", "after_job after_tick")
 """`sched/store/postgres/schema.sql` explains these seven. Each `id` is a hash, which one of the functions above returns."""

@@ -26,7 +26,7 @@ from rota.sched.store.postgres.fragments import (
     state_that,
     tick,
 )
-from rota.sched.store.postgres.jobs.held import unless_paused
+from rota.sched.store.postgres.jobs.held import hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import drop_stopped
 from rota.sched.store.transaction import Query, Steps
 
@@ -132,7 +132,8 @@ turn as materialized (
 )
 update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
   scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
-  ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end
+  ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
+  paced = x.limits = any(%(paced)s::text[])
 from turn x where {SAME_RUN}
 returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100)
 """
@@ -181,9 +182,11 @@ def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
     rows = []
     for statement, probing in ((ADMIT, False), (PROBE, True)):
         if take := {group.limits: n for group, n in turns.take.items() if (group in turns.probes) == probing}:
-            rows += yield Query(statement, {"member": me.member, "groups": [*take], "numbers": [*take.values()]})
+            params = {"member": me.member, "groups": [*take], "numbers": [*take.values()], "paced": [*turns.paced]}
+            rows += yield Query(statement, params)
     given = {Dispatch(number, *run): limits for limits, number, *run in rows if number}
-    found = yield from unless_paused(list(given))
+    paused = yield from hold_paused(list(given))
+    found = [run for run in given if (run.job_id, run.scheduled_for) not in paused]
     if states := turns.states_after(given[run] for run in found):
         yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
     me.any_held = me.bookmarks.any_held

@@ -14,6 +14,7 @@ from rota.sched.model.limits import JOB
 from rota.sched.model.policy import to_columns
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
+from rota.sched.model.ways import checked_again
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
     DEAD,
@@ -30,6 +31,7 @@ from rota.sched.store.postgres.fragments import (
     UNFINISHED,
     WAKE_CHANNEL,
     array,
+    columns,
     covers,
     deaths,
     only_alone,
@@ -41,7 +43,9 @@ from rota.sched.store.postgres.fragments import (
     whole_policy,
     with_error,
 )
+from rota.sched.store.postgres.jobs.held import IS_PAUSED, hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import IS_STOPPED, drop_stopped
+from rota.sched.store.postgres.jobs.rates import count_starts
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -72,18 +76,23 @@ with x as (
 update rota.run r set losses = 0 from x where {SAME_RUN} and r.losses > 0
 """
 
+_MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
+    and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
+    and (r.expires_at is null or r.expires_at > clock_timestamp())
+    and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
+    and (num_nonnulls({columns(checked_again("cancel", "key"), "r")}) = 0 or not ({IS_STOPPED}))
+    and (num_nonnulls({columns(checked_again("pause"), "r")}) = 0 or not ({IS_PAUSED}))
+    and {_FREE}"""
+_PACED = "(r.paced and r.limits is not null)"
+
+# Leaves out the runs that have a rate, unless their starts are counted.
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
   update rota.run r set state = 'running', owner = me.id, fence = nextval('rota.number'), attempt = r.attempt + 1,
     begun_at = clock_timestamp(), retry_at = null, ready_at = null, unknown_since = null
   from me cross join {_REFS} with ordinality x(id, tick, dispatch, n)
-  where {SAME_RUN} and r.dispatch = x.dispatch
-    and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
-    and (r.expires_at is null or r.expires_at > clock_timestamp())
-    and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
-    and (r.begun_at is null and r.lineage is null or not ({IS_STOPPED}))
-    and {_FREE}
+  where {_MAY_BEGIN} and (%(counted)s or not {_PACED})
   returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
@@ -94,6 +103,9 @@ took as (
     r.limits is not null, r.errors -> -1 ->> 'unknown_at', r.errors is not null or r.backfill is not null
 )
 select me.id, took.* from me left join took on true
+"""
+PACED = f"""
+select x.n, r.limits from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r where {_MAY_BEGIN} and {_PACED} order by r.due_at
 """
 
 STANDINGS = f"""
@@ -184,7 +196,7 @@ select n, limits from gone where {DURABLE}
 """
 
 
-# A run waits for its retry in the store, and its message is no longer valid, if the worker says so or if a limit applies to it.
+# A run waits for its next attempt in the store, and its message is no longer valid, if the worker says so or if a limit applies to it.
 def _return(free: str) -> str:
     return f"""
 update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
@@ -194,8 +206,8 @@ update rota.run r set dispatch = case when x.again then 0 else r.dispatch end,
   retry_at = case when x.kind <> 'release' then clock_timestamp() + make_interval(secs => x.seconds) end,
   ready_at = case when x.again then clock_timestamp() + make_interval(secs => x.seconds) end
 from (
-  select y.*, y.redispatch or (y.kind <> 'release' and exists (
-    select from rota.run r join rota.limits l on {covers("r")} where {same_run("y")})) as again
+  select y.*, y.redispatch or exists (
+    select from rota.run r join rota.limits l on {covers("r")} where {same_run("y")}) as again
   from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(kinds)s::text[], %(errors)s::jsonb[],
     %(seconds)s::float8[], %(redispatch)s::boolean[]) with ordinality y(id, tick, xfence, kind, error, seconds, redispatch, n)) x
 where {free}{SAME_RUN} and r.fence = x.xfence and r.state = 'running'
@@ -299,16 +311,29 @@ def begin(
     unknown_after: float = 3600.0,
 ) -> Steps[Begins]:
     refs = sorted(refs)
-    rows = yield Query(
-        BEGIN, {"member": member, **_refs(refs), "handlers": None if handlers is None else quoted(handlers)}
-    )
-    if not rows:
-        raise Superseded(f"worker {member} was declared dead and cannot begin runs")
-    begun = [Begun._make((refs[row[1] - 1][0], *row[2:])) for row in rows if row[1] is not None]
+    params = {"member": member, "handlers": None if handlers is None else quoted(handlers)}
+    begun = yield from _begin(refs, params, counted=False)
     if len(begun) == len(refs):
         return Begins(begun, {})
-    taken = {b.key for b in begun}
-    return (yield from _refuse(begun, [ref for ref in refs if ref[0] not in taken], handlers, unknown_after))
+    refs, early = _without(refs, {run.key for run in begun}), {}
+    if paced := {refs[n - 1]: gates for n, gates in (yield Query(PACED, params | _refs(refs)))}:
+        waits = yield from count_starts(paced)
+        early = {key: Standing("waiting", number, seconds=wait, early=True) for (key, number), wait in waits.items()}
+        begun += yield from _begin(sorted(paced.keys() - waits.keys()), params, counted=True)
+        refs = _without(refs, {*early, *(run.key for run in begun)})
+    begins = (yield from _refuse(begun, refs, handlers, unknown_after)) if refs else Begins(begun, {})
+    return begins._replace(refused={**begins.refused, **early})
+
+
+def _begin(refs: Sequence[tuple[RunKey, int]], params: dict[str, Any], *, counted: bool) -> Steps[list[Begun]]:
+    rows = yield Query(BEGIN, {**params, **_refs(refs), "counted": counted})
+    if not rows:
+        raise Superseded(f"worker {params['member']} was declared dead and cannot begin runs")
+    return [Begun._make((refs[row[1] - 1][0], *row[2:], counted)) for row in rows if row[1] is not None]
+
+
+def _without(refs: Iterable[tuple[RunKey, int]], keys: Collection[RunKey]) -> list[tuple[RunKey, int]]:
+    return [ref for ref in refs if ref[0] not in keys]
 
 
 @transaction(pinned=True, generic=True, single=True)
@@ -355,6 +380,12 @@ def _refuse(
     refused |= dict.fromkeys(late, Standing(None))
     idle = [key.job_id for key, run in refused.items() if is_idle(run.state)]
     refused |= {key: Standing(None) for key in (yield from drop_stopped(idle)) if key in refused}
+    due = [
+        key
+        for key, number in refs
+        if (run := refused[key]).dispatch == number and is_idle(run.state) and run.seconds <= 0
+    ]
+    refused |= dict.fromkeys((yield from hold_paused(due)), Standing("held"))
     refused |= {
         key: refused[key]._replace(locked=True) for key, dispatch in refs if _could_begin(refused[key], dispatch)
     }

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rota.sched.base.ids import RunKey
+from rota.sched.model.limits import JOB
 from rota.sched.model.limits.held import NO_QUEUE
-from rota.sched.store.postgres.fragments import HELD, JOB_TO_RUN, SAME_JOB, SAME_RUN, array, tick
+from rota.sched.store.postgres.fragments import HELD, IDLE, JOB_TO_RUN, SAME_JOB, SAME_RUN, array, tick
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -43,18 +45,24 @@ update rota.run r set queue = j.queue, args = j.args, policy = j.policy,
 from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = any(%(ticks)s::timestamptz[])
 """
 
+_PAUSES = "j.paused_by is not null and j.paused and (r.due_at < j.paused_at or r.backfill is not null)"
+"""Whether the pause of schedule `j` stops its run `r`. Triggers and redrives during the pause are due after it."""
+IS_PAUSED = f"(select {_PAUSES} from rota.job j where j.id = r.job_id) is true"
+
 # A change that has locked the schedule may be a resume which has not seen the run. The run then only waits for another turn.
+# A held run needs a gate. One without limits gets that of its job, until it passes its limits again.
+_GATES = f"coalesce(r.limits::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
 HOLD_PAUSED = f"""
 with stopped as materialized (
   select x.id, x.tick from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick) cross join lateral (
     select from rota.job j join rota.run r on {SAME_RUN}
-    where {SAME_JOB} and j.paused_by is not null and j.paused and (r.due_at < j.paused_at or r.backfill is not null) offset 0) found
+    where {SAME_JOB} and {_PAUSES} and r.{IDLE} for update of r skip locked) found
 ),
 locked as materialized (
   select id from rota.job where id = any(array(select id from stopped)) and paused for share skip locked
 )
-update rota.run r set state = 'held', ready_at = {HELD}, dispatch = 0,
-  limits = case when x.id in (select id from locked) then jsonb_set(r.limits::jsonb, '{{0}}', '"{NO_QUEUE}"')::text else r.limits end
+update rota.run r set state = 'held', ready_at = {HELD}, dispatch = 0, retry_at = null,
+  limits = (case when x.id in (select id from locked) then jsonb_set({_GATES}, '{{0}}', '"{NO_QUEUE}"') else {_GATES} end)::text
 from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for")}
 """
 
@@ -78,10 +86,7 @@ def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:
     yield Query(INHERIT, {"id": job_id, "ticks": array(ticks)})
 
 
-def unless_paused(admitted: Sequence[Dispatch]) -> Steps[list[Dispatch]]:
-    """Holds the admitted runs of paused schedules again, and returns the others. Triggers and redrives during the pause go on."""
-    if not admitted:
-        return []
-    keys = {"ids": array(run.job_id for run in admitted), "ticks": array(run.scheduled_for for run in admitted)}
-    stopped = {tuple(row) for row in (yield Query(HOLD_PAUSED, keys))}
-    return [run for run in admitted if (run.job_id, run.scheduled_for) not in stopped]
+def hold_paused(runs: Sequence[Dispatch | RunKey]) -> Steps[set[RunKey]]:
+    """Holds those of these runs that the pause of their schedule stops, and returns them."""
+    keys = {"ids": array(run.job_id for run in runs), "ticks": array(run.scheduled_for for run in runs)}
+    return {RunKey(*row) for row in (yield Query(HOLD_PAUSED, keys))} if runs else set()

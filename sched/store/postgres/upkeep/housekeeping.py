@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.overdue import find_overdue
+from rota.sched.store.postgres.jobs import rates
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
 from rota.sched.store.postgres.upkeep.drop_old_history import drop_history
 from rota.sched.store.postgres.upkeep.events import drop_excess
@@ -112,5 +113,6 @@ def _last_round() -> Steps[tuple[bool, bool, float]]:
     The seconds are below 0 if the clock was set back.
     """
     yield Query(ROWS)
+    yield Query(rates.FORGET)
     ((old_rules, expecting, since),) = yield Query(ROUND, {"release": zone_source().iana})
     return old_rules, expecting, since

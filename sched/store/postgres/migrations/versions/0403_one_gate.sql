@@ -12,7 +12,13 @@ create table rota.former_key (              -- keys that `on_conflict="keep"` ha
   request text not null
 );
 
--- Roles get the rights that they have on keys.
+create table rota.latest_start (            -- the latest real start under each rate; sched/model/limits/pace.py has the rule
+  scope text primary key,                   -- a hash of the limit's name, with or without a key
+  began timestamptz not null,
+  matters timestamptz not null              -- housekeeping deletes the row after this time
+) with (fillfactor = 50);
+
+-- Roles get the rights that they have on keys, and on limits.
 do $$
 declare
   given record;
@@ -23,10 +29,16 @@ begin
   loop
     execute 'grant ' || given.privilege_type || ' on rota.cancelled_run, rota.former_key to ' || given.grantee;
   end loop;
+  for given in
+    select a.privilege_type, case a.grantee when 0 then 'public' else a.grantee::regrole::text end as grantee
+    from pg_class c, aclexplode(c.relacl) a where c.oid = 'rota.limits'::regclass and a.grantee <> c.relowner
+  loop
+    execute 'grant ' || given.privilege_type || ' on rota.latest_start to ' || given.grantee;
+  end loop;
 end $$;
 
 alter table rota.job add column reported_handler text;
-alter table rota.run add column reported_handler text;
+alter table rota.run add column reported_handler text, add column paced boolean not null default false;
 alter table rota.dead add column reported_handler text;
 alter table rota.need add column own boolean;
 update rota.member set state = 'dead', ended_at = clock_timestamp(), wakes_at = null where state = 'live';

@@ -35,6 +35,14 @@ def upgrade() -> None:
         sa.Column("request", sa.Text(), nullable=False),
         **_OPTIONS,
     ).create(connection, checkfirst=True)
+    sa.Table(
+        "rota_latest_start",
+        sa.MetaData(),
+        sa.Column("scope", sa.String(36), primary_key=True, autoincrement=False),
+        sa.Column("began", sa.Double(), nullable=False),
+        sa.Column("matters", sa.Double(), nullable=False),
+        **_OPTIONS,
+    ).create(connection, checkfirst=True)
     for table, name, kind in _COLUMNS:
         if name not in {column["name"] for column in sa.inspect(connection).get_columns(table)}:
             op.add_column(table, sa.Column(name, kind))

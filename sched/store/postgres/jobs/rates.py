@@ -1,0 +1,56 @@
+"""Counts the starts of runs that have a rate (`sched/model/limits/pace.py`). Each statement may commit on its own."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+from rota.sched.model.limits.groups import gates_in
+from rota.sched.model.limits.pace import TOLERANCE, pace, rates_of
+from rota.sched.store.postgres.fragments import array
+from rota.sched.store.postgres.jobs.limits import named_limits
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+K = TypeVar("K")
+
+READ = """
+with new as (
+  insert into rota.latest_start (scope, began, matters)
+  select unnest(%(scopes)s::text[]), 'epoch', now() + interval '1 min' on conflict do nothing
+)
+select extract(epoch from clock_timestamp())::float8,
+  (select json_object_agg(scope, extract(epoch from began)) from rota.latest_start where scope = any(%(scopes)s::text[]))
+"""
+
+# Writes all rows or none: none if another worker has counted a start in one of them since READ.
+COUNT = """
+with x as (select * from unnest(%(scopes)s::text[], %(before)s::float8[], %(began)s::float8[], %(matters)s::float8[])
+  x(scope, before, began, matters)),
+locked as materialized (
+  select scope, extract(epoch from began)::float8 as began from rota.latest_start where scope = any(%(scopes)s::text[])
+  order by scope for update
+)
+update rota.latest_start s set began = to_timestamp(x.began), matters = to_timestamp(x.matters) from x
+where s.scope = any(%(scopes)s::text[]) and s.scope = x.scope
+  and (select count(*) from locked l join x y on (y.scope, y.before) = (l.scope, l.began)) = (select count(*) from x)
+returning 1
+"""
+FORGET = """
+delete from rota.latest_start where scope = any(array(select scope from rota.latest_start where matters < now() for update skip locked))
+"""
+
+
+def count_starts(gates: Mapping[K, str]) -> Steps[dict[K, float]]:
+    """Counts the starts of runs with these gates. Returns those that are too early, with the seconds that they have to wait."""
+    limits = yield from named_limits({name for each in gates.values() for name, _ in gates_in(each)})
+    runs = {run: rates_of(limits, each) for run, each in gates.items()}
+    ((now, latest),) = yield Query(READ, {"scopes": array(sorted({scope for each in runs.values() for scope in each}))})
+    early, starts = pace(runs, latest or {}, now)
+    if not starts:
+        return early
+    scopes, began, matters = map(array, zip(*starts, strict=True))
+    before = array((latest or {}).get(each.scope, 0) for each in starts)
+    counted = yield Query(COUNT, {"scopes": scopes, "before": before, "began": began, "matters": matters})
+    return early if counted else dict.fromkeys(runs, TOLERANCE / 4) | early
