@@ -52,20 +52,30 @@ class Action(NamedTuple):
 _DEAD = (*RUN_FILTERS, "limit")
 ACTIONS: dict[str, Action] = {
     "pause": Action(
-        "pause", "Pause", "Nothing new starts until you resume it. Runs that have started continue.", scope=["queue"]
+        "pause",
+        "Pause",
+        "Nothing new starts until you resume it. Runs that have started continue.",
+        [Input("members", "Also pause the jobs that it needs, and theirs", kind="checkbox"), REASON],
+        ["queue"],
     ),
     "resume": Action(
         "resume",
         "Resume",
         "Jobs that run once and are late start now. The misfire policy of each schedule decides about its missed ticks.",
-        scope=["queue"],
+        [
+            Input(
+                "members", "Also resume the jobs that it needs, even if they were paused on their own", kind="checkbox"
+            ),
+            REASON,
+        ],
+        ["queue"],
     ),
     "trigger": Action("trigger", "Run now", "An extra run starts now. The schedule does not change."),
     "start": Action("update --in=0s", "Run now", "The job runs now instead of later."),
     "cancel": Action(
         "cancel",
         "Cancel",
-        "Runs that have not started end at once. A schedule ends if you cancel it, and goes on if you cancel one of its runs.",
+        "Runs that have not started end at once, and running ones get no further attempt. A schedule ends if you cancel it, and goes on if you cancel one of its runs.",
         [
             Input("running", "Also stop runs that are running", kind="checkbox"),
             Input("members", "Also cancel the jobs that it needs, and theirs", kind="checkbox"),

@@ -12,6 +12,7 @@ from rota.cli.options import DRY_RUN, OF_LIVE_RUNS, REASON, count, flag, keyword
 from rota.cli.render import output
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.base.ids import short
 from rota.sched.model.edits import PauseResult
 from rota.sched.model.limits.held import is_paused, is_untouched
 from rota.sched.model.names import find_handler
@@ -25,10 +26,12 @@ if TYPE_CHECKING:
 IDS = {"ids": several("ID", "Jobs, by id, unique prefix of the id, or name."), **REASON}
 PAUSE = {
     **IDS,
+    "members": flag("--members", "Also the jobs that the named jobs need, and theirs."),
     "queue": text("A whole queue, including jobs that are submitted later.", "QUEUE"),
     "handler": text("All current jobs of a handler.", "HANDLER"),
     "tenant": text("All current jobs of a tenant. With --handler, those that have both.", "TENANT"),
 }
+_STILL_RUNNING = "{} still running (--running stops them), and no further attempt begins"
 
 
 def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]]) -> None:
@@ -82,12 +85,7 @@ def cancel(ids: list[str] | None, client: Client, **which: Any) -> None:
     def one(target: str) -> tuple[dict[str, Any], str]:
         done = client.cancel(target, **which)
         if done.nothing:
-            left = (
-                "its last attempt is running: give --running"
-                if done.running
-                else "it has already ended: see `rota show`"
-            )
-            raise Refused(f"{target}: nothing to cancel, {left}")
+            raise Refused(f"{target}: nothing to cancel, it has already ended: see `rota show`")
         row, words = done.to_json(), ", ".join(_cancelled(done))
         if which["dry_run"]:
             return row | {"dry_run": True}, f"{words} (dry run: nothing has changed)"
@@ -112,7 +110,7 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
     runs = sum("@" in target for target in done.targets)
     lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]
     if done.running > done.asked and not which["running"]:
-        lines.append(f"{done.running - done.asked} still running (--running stops them)")
+        lines.append(_STILL_RUNNING.format(done.running - done.asked))
     if done.more:
         lines.append("more of them match: repeat the command, or give a higher --limit")
     counts = {"cancelled": len(done.targets), "more": done.more, "dry_run": which["dry_run"]}
@@ -129,11 +127,12 @@ def _cancelled(done: Cancelled) -> Iterator[str]:
     if done.asked:
         yield f"{count_text(done.asked, 'running run is', 'running runs are')} stopping"
     elif done.running:
-        yield f"{done.running} still running (--running stops them)"
+        yield _STILL_RUNNING.format(done.running)
 
 
 @command(
     "rota pause nightly-refresh --reason 'wrong customer'",
+    "rota pause report-7 --members",
     "rota pause --queue mail --reason 'SMTP is down'",
     options=PAUSE,
 )
@@ -149,17 +148,21 @@ def pause(client: Client, **which: Any) -> None:
 def resume(client: Client, **which: Any) -> None:
     """Resume jobs or a queue.
 
-    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once start now.
+    The misfire policy of each schedule decides which of the missed ticks run. Late jobs that run once start now. A job that
+    was paused with --members is resumed with them.
     """
     _pause_or_resume("resume", client, **which)
 
 
 def _pause_or_resume(
-    verb: str, client: Client, ids: list[str] | None, queue: str | None, reason: str | None, **which: str | None
+    verb: str, client: Client, ids: list[str] | None, queue: str | None, reason: str | None, **which: Any
 ) -> None:
+    members = which.pop("members")
     filters = {name: value for name, value in which.items() if value is not None}
     if sum(bool(each) for each in (ids, queue, filters)) != 1:
         raise UsageError("give ids, or --queue, or --handler or --tenant")
+    if members and not ids:
+        raise UsageError(f"--members is for jobs that you name: give their ids, as in `rota {verb} JOB --members`")
     pausing = verb == "pause"
     job, whole = (client.pause, client.pause_queue) if pausing else (client.resume, client.resume_queue)
     if queue is not None:
@@ -168,13 +171,27 @@ def _pause_or_resume(
 
     def one(target: str) -> tuple[dict[str, Any], str]:
         try:
-            return _pause_result(job(target, reason=reason))
+            done = job(target, members=members, reason=reason)
+            row, words = _pause_result(done)
+            return row, words + _of_members(client, done, verb)
         except NotFound:
             if ids:
                 raise
             return asdict(PauseResult(target, paused=False, changed=False)), "has started or ended meanwhile"
 
     _each(ids or _jobs_of(client, filters, verb), one)
+
+
+def _of_members(client: Client, done: PauseResult, verb: str) -> str:
+    """Says what has happened to the members of a job, or that they were left alone."""
+    if done.members is not None:
+        return f"; {count_text(done.members, 'member')} {verb}d"
+    remedy = f"`rota {verb} {short(done.id)} --members` {verb}s them"
+    if done.waits and done.paused:
+        return f"; its members go on, unless they are paused themselves: {remedy}"
+    needs = client.get(done.id).needs if done.waits else None
+    paused = needs["states"].get("paused", 0) if needs else 0
+    return f"; {count_text(paused, 'member stays', 'members stay')} paused: {remedy}" if paused else ""
 
 
 def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
@@ -209,7 +226,9 @@ def _check_handler(client: Client, handler: str) -> None:
 
 def _pause_result(done: PauseResult) -> tuple[dict[str, Any], str]:
     text = "paused" if done.paused else "resumed" if done.changed else "was not paused"
-    if done.paused and not done.changed:
+    if done.paused and not (done.changed or done.at):
+        text = "has started or ended"
+    elif done.paused and not done.changed:
         text = f"was already {output.paused_text(done.by, done.at, done.reason)}"
     return asdict(done), text
 

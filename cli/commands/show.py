@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 from rota.cli.common import command
-from rota.cli.options import text
+from rota.cli.options import flag, text
 from rota.cli.render import output, rows
 from rota.sched.base.errors import ResultLost
 from rota.sched.client.explain import explain as reasons_of
@@ -52,19 +52,24 @@ def explain(client: Client, job: Target) -> None:
 @command(
     "rota members report-7",
     "rota members report-7 --state dead --json",
-    options={"state": text("Only members in this state, such as running, succeeded or dead.", "STATE")},
+    options={
+        "state": text("Only members in this state, such as running, succeeded or dead.", "STATE"),
+        "deep": flag("--deep", "Also their members, at all depths, as `rota show` counts them."),
+    },
 )
 def members(
     job: Annotated[str, typer.Argument(metavar="ID", help="The job's id, a unique prefix of the id, or its key.")],
     state: str | None,
     client: Client,
+    *,
+    deep: bool,
 ) -> None:
     """List the jobs that a job needs.
 
     Each member has a line with its id, its state, and its result or the reason why it has none. `rota show` prints their numbers.
     """
     found = False
-    for member in client.members(job, state=state):
+    for member in client.members(job, state=state, deep=deep):
         found = True
         result = None
         with suppress(ResultLost):  # the reason says so

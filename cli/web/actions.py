@@ -19,6 +19,7 @@ from rota.cli.web.formats import label, of_jobs
 from rota.cli.web.run_lists import LISTS, MOST, selection
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
+from rota.sched.client.members import dead_below
 from rota.sched.model.filters import one_line
 from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.needs import is_waiting
@@ -44,8 +45,10 @@ async def ask(desk: Desk, query: Query) -> Context:
     if "rows" in query:
         return await _of_rows(desk, action, query)
     fields = {name: query[name] for name in ("do", "id", "count", *action.scope) if name in query}
+    if "members-of" in fields:
+        fields["count"] = str(len(await desk.client._do(dead_below(desk.client.store, fields["members-of"]))))  # noqa: SLF001 - a plan without a method
     names = {each.name for each in action.inputs} - {"members"}
-    if action.command == "cancel" and query.get("id") and (await desk.client.get(query["id"])).needs:
+    if len(names) < len(action.inputs) and query.get("id") and (await desk.client.get(query["id"])).needs:
         names.add("members")
     if action.command != "update":
         return _page(action, fields | {each.name: each.value for each in action.inputs if each.name in names})

@@ -22,9 +22,7 @@ if TYPE_CHECKING:
 
     from rota.cli.web.connections import Desk
     from rota.sched.client.client import AsyncClient
-    from rota.sched.store.views import JobView
-
-    Counted = Mapping[str, tuple[int, list[str]]]
+    from rota.sched.store.views import JobView, Row
 
 SHOWN = 50
 """The most members on a page."""
@@ -40,22 +38,21 @@ class Page(NamedTuple):
 
 async def batch(client: AsyncClient, view: JobView) -> dict[str, Any] | None:
     """The first members, for the page of a job. None if it has none. They outlast its wait, so an ended job shows them, too."""
-    counts, dead = (view.needs["states"], view.needs["dead"]) if view.needs else ({}, [])
+    needs = view.needs
     if view.job is None:
         with suppress(NotMigrated, UsageError):  # this store keeps no members
-            _, found = await client.run(_count(keeping_needs(client.store), view.id, waiters.NAMED))
-            counts, dead = _split(found)
-    return await _shown(client, view.id, counts, dead, await _all(client, view.id, "")) if counts else None
+            _, _, needs = await client.run(_count(keeping_needs(client.store), view.id, waiters.NAMED))
+    return await _shown(client, view.id, needs, await _all(client, view.id, "")) if needs and needs["members"] else None
 
 
 async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
-    """The members in one state, or a later page of all. With a state, `after` is the number of members to leave out."""
+    """The members in one state at all depths, or a page of the direct ones. With a state, `after` is the number of members to leave out."""
     client, state, after = desk.client, query.get("state") or None, query.get("after", "")
     check_state(state, MEMBER_STATES)
     if state and after and not (after.isdecimal() and len(after) < 10):
         raise _no_member(after)
     start = int(after) if state and after else 0
-    job, found = await client.run(_count(keeping_needs(client.store), query.get("id", ""), start + SHOWN))
+    job, found, needs = await client.run(_count(keeping_needs(client.store), query.get("id", ""), start + SHOWN))
     if not found:
         raise NotFound(f"job {short(job)} has no members")
     if state:
@@ -63,30 +60,28 @@ async def members(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
         page = Page([BatchMember(each, state) for each in ids[start:]], str(start + SHOWN) * (count > start + SHOWN))
     else:
         page = await _all(client, job, after)
-    command = shlex.join(["rota", "members", short(job), *[f"--state={state}"] * bool(state)])
-    return {"batch": await _shown(client, job, *_split(found), page), "command": command}
+    deep = ["--deep"] * (needs["members"] > needs["direct"]["members"])
+    command = shlex.join(["rota", "members", short(job), *[f"--state={state}", *deep] * bool(state)])
+    return {"batch": await _shown(client, job, needs, page), "command": command}
 
 
 @transaction(reads=True)
-def _count(store: waiters.Waiting, target: str, named: int) -> Steps[tuple[str, Counted]]:
+def _count(store: waiters.Waiting, target: str, named: int) -> Steps[tuple[str, waiters.Counted, Row]]:
     check_target(target)
     job = yield from find_job(store, target)
-    return job, (yield from store.member_states(job, named))
+    tally = waiters.Tally(store, job, (yield from store.branches(job)), named)
+    found = yield from tally.count()
+    return job, found, waiters.summary(found) | {"direct": waiters.summary((yield from tally.direct()))}
 
 
-def _split(found: Counted) -> tuple[dict[str, int], list[str]]:
-    """The number of members in each state, and the first dead ones."""
-    return {state: count for state, (count, _) in found.items()}, found.get("dead", (0, []))[1][: waiters.NAMED]
-
-
-async def _shown(
-    client: AsyncClient, job: str, counts: Mapping[str, int], dead: list[str], page: Page
-) -> dict[str, Any]:
+async def _shown(client: AsyncClient, job: str, needs: Row, page: Page) -> dict[str, Any]:
+    counts, dead = needs["states"], needs["dead"][: waiters.NAMED]
     states = {each: counts[each] for each in _ORDER if each in counts}
     label = ", ".join(f"{count:,} {each}" for each, count in states.items())
     return {
         "id": job,
         "members": sum(states.values()),
+        "direct": needs["direct"]["members"],
         "states": states,
         "bar": shares(states, f"the members: {label}"),
         "dead": list((await of_jobs(client, {"dead": dead} if dead else {})).values()),

@@ -1,15 +1,18 @@
-"""Lists and cancels the members of a job. These are plans (`sched/client/plans.py`)."""
+"""Lists, cancels and pauses the members of a job. These are plans (`sched/client/plans.py`)."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
+from rota.sched.base.arguments import check_flags
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import check_target
 from rota.sched.client.lists import Listing, check_state
 from rota.sched.client.show import named
+from rota.sched.model.edits import Pause, PauseResult, Resume
 from rota.sched.model.needs import MEMBER_STATES, OPEN, BatchMember
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs import waiters
@@ -28,52 +31,113 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
 
+T = TypeVar("T")
+
 TOGETHER = 100
-"""The most members that one transaction cancels."""
+"""The most members that one transaction changes."""
 
 
 class Members(Listing[BatchMember]):
     """The members of a job, page by page. Raises UsageError for an invalid argument."""
 
-    def __init__(self, target: str | JobRef, state: str | None) -> None:
+    def __init__(self, target: str | JobRef, state: str | None, *, deep: bool = False) -> None:
         super().__init__("job", Filter())
-        self._job, self._state = named(target), state
+        self._todo, self._state, self._deep = [named(target)], state, deep
         self._after: waiters.Place | None = None
-        check_target(self._job)
+        self._seen: set[str] | None = None
+        check_target(self._todo[0])
         check_state(state, MEMBER_STATES)
+        check_flags(deep=deep)
 
     def next_page(self, store: Store) -> Plan[Sequence[BatchMember]]:
-        results = self._state in {None, "succeeded"}
-        page, self._after = yield waiters.members(keeping_needs(store), self._job, self._after, results=results)
-        self.ended = self._after is None
+        able, results = keeping_needs(store), self._state in {None, "succeeded"}
+        if self._deep and self._seen is None:
+            job = yield _find(able, self._todo[0], None)
+            branches = yield transaction(reads=True)(able.branches)(job)
+            self._todo, self._seen = waiters.Tally(able, job, branches).waiters()[::-1], set()
+        # A waiter below may have left history, while its edges are still there.
+        after = self._after or ((self._todo[-1], *waiters.START[1:]) if self._deep else None)
+        page, self._after = yield waiters.members(able, self._todo[-1], after, results=results)
+        if self._after is None:
+            self._todo.pop()
+        self.ended = not self._todo
+        if self._seen is not None:
+            page = [member for member in page if member.job_id not in self._seen]
+            self._seen.update(member.job_id for member in page)
         return [member for member in page if self._state in {None, member.state}]
 
 
 def cancelling_members(
     store: Store, target: str, cancel: Callable[[str], Transaction[Cancelled]], sender: Sender | None, *, dry_run: bool
 ) -> Plan[list[Cancelled]]:
-    """Cancels a job, its members that have not ended, and theirs. After an interruption, the same request continues with the rest.
-
-    Each waiter comes before its members, whose end would start it if it has `regardless`. A member that is added after the cancel
-    of its waiter is stored as cancelled. The second round finds those that were added just before.
-    """
+    """Cancels a job, its members that have not ended, and theirs. After an interruption, the same request continues with the rest."""
     target = yield _find(keeping_needs(store), target, sender)
-    done: list[Cancelled] = yield replace(_cancel_all([target], cancel), dry=dry_run)
-    seen = {target}
+    done: dict[str, Cancelled] = yield replace(_change_all([target], cancel), dry=dry_run)
+    done |= yield from _changing_below(store, target, {*OPEN, "dead"}, cancel, dry_run=dry_run)
+    return [replace(each, targets=() if each.nothing else (job_id,)) for job_id, each in done.items()]
+
+
+def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResult]:
+    """Pauses or resumes a job, and its members on request. A job that was paused with its members is always resumed with them."""
+    check_flags(members=change.members)
+    if change.members:
+        keeping_needs(store)
+    ended, pauses = None, isinstance(change, Pause)
+    try:
+        done: PauseResult = yield store.change(target, change)
+    except NotFound as error:
+        if not change.members:
+            raise
+        # The members of a cancelled job go on.
+        ended, done = error, PauseResult((yield _find(keeping_needs(store), target, change.sender)), False, False)
+    if not change.members and done.members is None:
+        return done
+    states = {*OPEN} - {"running"} if pauses else {"paused", "held"}
+    below = yield from _changing_below(store, done.id, states, partial(_pause_member, store, change))
+    if ended and not below:
+        raise ended
+    return replace(done, paused=pauses, members=sum(each.changed for each in below.values()))
+
+
+@transaction()
+def _pause_member(store: Any, change: Pause | Resume, job_id: str) -> Steps[PauseResult]:
+    """An AMQP user may end its own pause of any member, because that pause also stops added members on which it has no rights."""
+    if change.sender and isinstance(change, Resume):
+        found = yield from store.lock_pause(job_id, queue=False)
+        if found and found[1].by == change.by:
+            change = replace(change, sender=None)
+    done: PauseResult = yield from store.change(job_id, change).steps()
+    return done
+
+
+def _changing_below(
+    store: Store, target: str, states: set[str], change: Callable[[str], Transaction[T]], *, dry_run: bool = False
+) -> Plan[dict[str, T]]:
+    """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
+
+    Each waiter comes before its members, whose end would start it if it has `regardless`. A member that is added after the change
+    of its waiter is stored as cancelled or paused. The second round finds those that were added just before.
+    """
+    done, seen = dict[str, T](), {target}
     for _ in range(2):
         pairs = yield from _below(store, target)
-        alive = {member.job_id for _, member in pairs if member.state in {*OPEN, "dead"}} - seen
-        ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in alive]
+        chosen = {member.job_id for _, member in pairs if member.state in states} - seen
+        ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in chosen]
         for n in range(0, len(ids), TOGETHER):
-            done += yield replace(_cancel_all(ids[n : n + TOGETHER], cancel), dry=dry_run)
-        seen |= alive
+            done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
+        seen |= chosen
     return done
 
 
 def dead_below(store: Store, target: str) -> Plan[list[str]]:
-    """The dead members of a job, at all depths."""
+    """The dead members of a job, at all depths. One that only counts as dead, because it waits for dead jobs, is left out."""
     pairs = yield from _below(store, (yield _find(keeping_needs(store), target, None)))
-    return list({member.job_id: None for _, member in pairs if member.state == "dead"})
+    waiting = {waiter for waiter, member in pairs if member.state == "dead" or member.state in OPEN}
+    dead = list({member.job_id: None for _, member in pairs if member.state == "dead"})
+    for job in waiting.intersection(dead):
+        if not (yield store.find("dead", Filter(job=job, limit=1))).rows:
+            dead.remove(job)
+    return dead
 
 
 def _below(store: Store, job: str) -> Plan[list[tuple[str, BatchMember]]]:
@@ -98,9 +162,9 @@ def _find(store: waiters.Waiting, target: str, sender: Sender | None) -> Steps[s
 
 
 @transaction()
-def _cancel_all(ids: Sequence[str], cancel: Callable[[str], Transaction[Any]]) -> Steps[list[Cancelled]]:
-    done = []
+def _change_all(ids: Sequence[str], change: Callable[[str], Transaction[T]]) -> Steps[dict[str, T]]:
+    done = {}
     for job_id in ids:
-        with suppress(NotFound):  # its history is gone, or the sender may not change it
-            done.append(replace((yield from cancel(job_id).steps()), targets=(job_id,)))
-    return [each if not each.nothing else replace(each, targets=()) for each in done]
+        with suppress(NotFound):  # it is too late for this change, or the sender may not make it
+            done[job_id] = yield from change(job_id).steps()
+    return done

@@ -132,7 +132,7 @@ class ReadMethods(Base):
         return lists.of_causes(which, limit)
 
     @listing
-    def members(self, target: str | JobRef, *, state: str | None = None) -> Listing[BatchMember]:
+    def members(self, target: str | JobRef, *, state: str | None = None, deep: bool = False) -> Listing[BatchMember]:
         """Lists the jobs that a job needs, in the order of `needs`, as `rota members` does. It pages like `jobs`.
 
         Rota keeps this list as long as the job or its history. `get(...).needs` has the numbers of a job that still waits.
@@ -140,11 +140,12 @@ class ReadMethods(Base):
         Args:
             target: the result of `submit`, or the id or key of the job.
             state: only members in this state, such as "dead".
+            deep: also list their members, level by level and each once. These are the jobs that `get(...).needs` counts.
 
         Raises:
             NotFound: the job does not exist. The iterator raises this.
         """
-        return Members(target, state)
+        return Members(target, state, deep=deep)
 
     @request
     def last_runs(self, jobs: Iterable[str], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:

@@ -11,6 +11,7 @@ from rota.sched.client.apply import applying
 from rota.sched.client.backfill import backfilling
 from rota.sched.client.base import Base, request
 from rota.sched.client.cancel import cancelling
+from rota.sched.client.members import pausing
 from rota.sched.client.redrive import discarding, how_to_redrive, redriving, selecting, why_discarded
 from rota.sched.client.retry import retrying
 from rota.sched.client.show import named
@@ -209,26 +210,33 @@ class WriteMethods(Base):
         return edited
 
     @request
-    def pause(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+    def pause(
+        self, target: str | JobRef, *, members: bool = False, by: str | None = None, reason: str | None = None
+    ) -> Plan[PauseResult]:
         """Pauses a job, with its runs that a limit holds. Runs that the broker already has continue.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
+            members: also pause the jobs that it needs, and theirs, even if other jobs need them, too. Members that are added later are
+                stored as paused. If the call is interrupted, the same call continues with the rest.
             by: the name for the job's record of changes. Default: the name of this client.
             reason: the reason for the record.
 
         Raises:
             NotFound: the job does not exist or has already ended.
         """
-        return (yield from plans.single(self.store.change(named(target), Pause(self._by(by), reason))))
+        return (yield from pausing(self.store, named(target), Pause(self._by(by), reason, members=members)))
 
     @request
-    def resume(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
+    def resume(
+        self, target: str | JobRef, *, members: bool = False, by: str | None = None, reason: str | None = None
+    ) -> Plan[PauseResult]:
         """Resumes a paused job. The misfire policy of a schedule decides which of the missed ticks run.
 
-        A job that runs once starts now if it is late. Takes the same arguments as `pause`, and raises the same errors.
+        A job that runs once starts now if it is late. If the job was paused with `members`, this resumes all its paused members, too.
+        Takes the same arguments as `pause`, and raises the same errors.
         """
-        return (yield from plans.single(self.store.change(named(target), Resume(self._by(by), reason))))
+        return (yield from pausing(self.store, named(target), Resume(self._by(by), reason, members=members)))
 
     @request
     def trigger(self, target: str | JobRef, *, by: str | None = None, reason: str | None = None) -> Plan[Triggered]:

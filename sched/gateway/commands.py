@@ -21,6 +21,7 @@ from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
 from rota.sched.broker.parked import USER_HEADER, sender
 from rota.sched.broker.topology import OWN
 from rota.sched.client.cancel import cancelling
+from rota.sched.client.members import pausing
 from rota.sched.client.redrive import check_supported, dead_filter, how_to_redrive, redriving
 from rota.sched.gateway import schemas
 from rota.sched.gateway.schemas import BODY_LIMIT
@@ -222,15 +223,21 @@ def _read_change(body: dict[str, Any], delivery: Delivery, user: str) -> Command
         fields["running"] = bool(body.get("running"))
         if body.get("members"):
             return partial(_cancel_with_members, body["id"], Cancel(**fields))
+    if change is Pause or change is Resume:
+        return partial(_pause, body["id"], change(**fields, members=bool(body.get("members"))))
     if change is Update:
         when = None if body.get("when") is None else when_from_json(body["when"])
-        fields |= {"when": when, "args": body.get("args"), "parts": body.get("set") or {}}
+        fields |= {"when": when, "args": body.get("args"), "arg": body.get("arg"), "parts": body.get("set") or {}}
         fields |= {"version": body.get("version"), "run_now": bool(body.get("run_now"))}
     return partial(_change, body["id"], change(**fields))
 
 
 def _change(target: str, change: Change[Any], store: Store) -> Plan[dict[str, Any]]:
     return changed((yield store.change(target, change)))
+
+
+def _pause(target: str, change: Any, store: Store) -> Plan[dict[str, Any]]:
+    return changed((yield from pausing(store, target, change)))
 
 
 def _cancel_with_members(target: str, change: Cancel, store: Store) -> Plan[dict[str, Any]]:
@@ -318,6 +325,7 @@ def changed(done: Cancelled | Edited | PauseResult | Triggered) -> dict[str, Any
             result = {"job_id": done.job_id, "version": done.version, "changed": done.changed, "next": done.next}
         case PauseResult():
             result = {"job_id": done.id, "paused": done.paused, "changed": done.changed, "by": done.by}
+            result |= {} if done.members is None else {"members": done.members}
         case Triggered():
             result = {"job_id": done.key.job_id, "run": str(done.key)}
     return {"ok": True, **result}

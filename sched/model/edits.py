@@ -69,6 +69,8 @@ class PauseResult:
     changed: False if it was already in this state.
     by, at, reason: who paused it, when and why. `by` is None if a scheduler paused the job because it cannot compute the
         schedule.
+    waits: whether the job waits for other jobs.
+    members: the number of its members that were paused or resumed with it. None if the request has left them alone.
     """
 
     id: str
@@ -77,6 +79,8 @@ class PauseResult:
     by: str | None = None
     at: str | None = None
     reason: str | None = None
+    waits: bool = False
+    members: int | None = None
 
 
 Held = PauseResult
@@ -97,7 +101,7 @@ class Cancelled:
     job: whether the job has ended. With filters, whether any job has.
     runs: the number of runs that have ended.
     asked: the number of running runs that received a stop request.
-    running: the number of runs that are still running.
+    running: the number of runs that are still running. They get no further attempt.
     targets: with filters, the ids of the jobs and the single runs (`JOB@TIME`) that were cancelled or asked to stop.
     more: whether more of them match beyond the limit.
     """
@@ -115,8 +119,8 @@ class Cancelled:
 
     @property
     def nothing(self) -> bool:
-        """Whether there was nothing to cancel."""
-        return not (self.job or self.runs or self.asked)
+        """Whether there was nothing to cancel, because the job or run had ended."""
+        return not (self.job or self.runs or self.asked or self.running)
 
 
 # Requests.
@@ -149,16 +153,21 @@ class Trigger(Change[Triggered]):
 
 @dataclass(frozen=True, slots=True)
 class Pause(Change[PauseResult]):
-    """Pauses a job, or with `queue` a whole queue. Schedulers do not claim paused jobs."""
+    """Pauses a job, or with `queue` a whole queue. Schedulers do not claim paused jobs.
+
+    members: also pause the members of the job (`rota.sched.client.members.pausing`), and those that are added later.
+    """
 
     queue: bool = False
+    members: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Resume(Change[PauseResult]):
-    """Resumes a job, or with `queue` a whole queue."""
+    """Resumes a job, or with `queue` a whole queue. `members` is as for `Pause`."""
 
     queue: bool = False
+    members: bool = False
 
 
 @dataclass(frozen=True, slots=True)

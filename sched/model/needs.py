@@ -41,6 +41,7 @@ class Edge(NamedTuple):
     place: the position of the member in `needs`.
     regardless: the waiter runs whatever the outcome is.
     own: the member was stored for the waiter, and has no key by which others could name it.
+    leaf: the member is known to have no members. Only a submit gives this.
     """
 
     waiter: str
@@ -48,6 +49,20 @@ class Edge(NamedTuple):
     member: str
     regardless: bool
     own: bool = False
+    leaf: bool = False
+
+
+class Branch(NamedTuple):
+    """An edge to a member that has members itself.
+
+    outcome: what is noted on the edge.
+    regardless: the member runs whatever the outcomes of its own members are.
+    """
+
+    waiter: str
+    member: str
+    outcome: str | None
+    regardless: bool
 
 
 class OpenEdge(NamedTuple):

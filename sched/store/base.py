@@ -133,7 +133,9 @@ class BaseStore(Capabilities):
         if tick and not (jobs or runs or dead or history):
             name = short(job_id)
             raise NotFound(f"job {name} has no run at {tick}: `rota show {name}` lists its runs")
-        needs = (yield from progress(cast("Any", self), job_id)) if jobs and is_waiting(jobs[0]["policy"]) else None
+        needs = None
+        if jobs and is_waiting(policy := jobs[0]["policy"]):
+            needs = yield from progress(cast("Any", self), job_id, regardless=policy["needs"] != "success")
         return JobView(job_id, jobs[0] if jobs else None, runs, dead, history, needs)
 
 

@@ -255,8 +255,9 @@ class Check:
 class JobView:
     """Everything about a job: its row until it ends, its live runs, its dead runs, and its latest history.
 
-    needs: None unless the job waits for other jobs. It then has the number of its `members`, their numbers by state in `states`, the
-        ids of up to five `dead` ones, and the id of one in each other state that is still `open`.
+    needs: None unless the job waits for other jobs. It then has the number of its `members` at all depths, and their numbers by state
+        in `states`. `direct` has both for the first level. `left` counts those that it waits for, and `blocking` the dead ones among
+        these. `dead` has up to five ids, the blocking ones first. `open` has the id of one direct member in each state that is open.
     """
 
     id: str

@@ -81,7 +81,7 @@ async def test_the_client_submits_and_cancels_a_job_with_its_members(store, stor
         assert stored(store_url) == ["a", "b", "c", "first", "last"]
         with Client.open(store_url) as direct:
             view = direct.get(job.id)
-        assert (view.needs["members"], view.job["policy"]["needs"]) == (3, "end")
+        assert (view.needs["members"], view.job["policy"]["needs"]) == (4, "end")
         with pytest.raises(NotFound, match="needs"):
             await client.submit(send.call(to="last"), needs=["no-such-job"])
         assert (await client.cancel(job, members=True)).job
@@ -112,3 +112,13 @@ SHARED = Submission(send.call(to="a"))
 def test_the_client_refuses_what_a_command_cannot_hold(options, message):
     with pytest.raises(UsageError, match=message):
         client_requests.submit(send.call(to="last"), after(0), options)
+
+
+async def test_commands_pause_a_batch_and_change_one_argument(service, store_url, broker_url):  # noqa: F811
+    body = submit("last", needs=[submit("a", needs=[submit("b")])])
+    (done,) = await carry_out(service, store_url, broker_url, (body, {}))
+    job = {"id": done["job_id"]}
+    commands = {"pause": {"members": True}, "update": {"arg": {"to": "other"}}, "resume": {}}
+    sent = [(job | more, {"kind": f"job.{kind}"}) for kind, more in commands.items()]
+    paused, _, resumed = await carry_out(service, store_url, broker_url, *sent)
+    assert (paused["members"], resumed["members"], stored(store_url)) == (2, 2, ["a", "b", "other"])

@@ -4,7 +4,7 @@ import json
 from contextlib import nullcontext
 
 import pytest
-from rota import App, NoRetry
+from rota import App, Context, NoRetry
 from rota.cli import common
 from rota.cli.main import app as commands
 from rota.sched.base.ids import short
@@ -28,6 +28,11 @@ def report(title: str = "") -> None: ...
 
 @app.handler
 def anything(**values) -> None: ...
+
+
+@app.handler
+def cancels_itself(ctx: Context) -> str:
+    return rota("cancel", ctx.job_id)
 
 
 @pytest.fixture
@@ -144,3 +149,26 @@ def test_members_of_selects_the_dead_members_of_one_job_and_no_others(box, verb,
     box.run_due()
     assert box.client.get(job).state == outcome
     assert [run["job_id"] for run in box.client.dead()] == [other.id]
+
+
+def test_a_pause_says_what_happens_to_the_members(box):
+    job = rota("submit", "report", "--needs", batch(1, 2)).strip()
+    assert f"its members go on, unless they are paused themselves: `rota pause {short(job)} --members`" in rota(
+        "pause", job
+    )
+    assert "3 members paused" in rota("pause", job, "--members")
+    assert ran(box) == []
+    assert len(rota("members", job, "--deep", "--state", "paused").splitlines()) == 3
+    assert "resumed; 3 members resumed" in rota("resume", job)
+    rota("pause", next(iter(box.client.members(job))).job_id)
+    assert f"1 member stays paused: `rota resume {short(job)} --members`" in rota("resume", job)
+    assert "jobs that you name" in rota("resume", "--queue", "shop", "--members", code=2)
+    rota("resume", job, "--members")
+    assert ran(box) == ["part", "part", "report", "report"]
+
+
+def test_the_cancel_of_a_running_attempt_succeeds(box):
+    job = box.client.submit(cancels_itself.call())
+    box.run_due()
+    assert "1 still running (--running stops them), and no further attempt begins" in box.client.wait(job)
+    assert "nothing to cancel" in rota("cancel", job.id, code=1)

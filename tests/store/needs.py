@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from rota.sched.base.errors import Conflict, NotFound, Refused, ResultLost, RunFailed
-from rota.sched.base.ids import new_job_id
+from rota.sched.base.ids import new_job_id, short
 from rota.sched.client.client import Client
-from rota.sched.client.members import dead_below
-from rota.sched.model.access import Right
+from rota.sched.client.members import dead_below, pausing
+from rota.sched.model.access import Right, Sender
 from rota.sched.model.attempts import NO_RESULT, End
+from rota.sched.model.edits import Pause, Resume
 from rota.sched.model.job import Call
 from rota.sched.model.needs import Edge
 from rota.sched.model.request import Submission, new_job
@@ -205,7 +207,7 @@ def test_regardless_runs_the_job_after_a_death_at_any_depth(batches: Batches) ->
     assert batches.start() == ["last"]
     merge, _ = batches.client.members(last)
     assert (merge.state, merge.reason) == ("dead", f"it needs job {batches.id_of('a')}, which is dead")
-    assert batches.client._do(dead_below(batches.store, last)) == [merge.job_id, batches.id_of("a")]
+    assert batches.client._do(dead_below(batches.store, last)) == [batches.id_of("a")]
     batches.client.redrive(batches.id_of("a"))
     for name in ("a", "part", "merge"):
         assert batches.start() == [name]
@@ -444,7 +446,7 @@ def test_a_cancel_reaches_the_members_only_on_request(batches: Batches) -> None:
     last = batches.submit("a", inner, Submission(_call("d"), after(60)))
     batches.start()
     assert batches.client.cancel(last).job
-    assert len(batches.client.cancel(last, members=True, dry_run=True).targets) == 3
+    assert len(batches.client.cancel(last, members=True, dry_run=True).targets) == 4
     assert batches.states(last) == ["running", "scheduled", "scheduled"]
     done = batches.client.cancel(last, members=True, running=True)
     assert (len(done.targets), done.asked, batches.house.stored()) == (4, 1, 0)
@@ -546,3 +548,86 @@ def test_the_counts_of_a_large_batch_are_those_of_its_members(batches: Batches) 
     assert needs is not None
     assert (needs["states"], needs["dead"]) == (states, [jobs[4].id])
     assert sorted(batches.states(last)) == sorted(state for state, n in states.items() for _ in range(n))
+
+
+def test_a_pause_with_members_reaches_all_depths_and_those_that_are_added(batches: Batches) -> None:
+    last = batches.submit(Submission(_call("b"), needs=[_call("a"), Submission(_call("c"), after(60))]))
+    assert batches.start() == ["a"]
+    assert batches.client.pause(last, members=True).members == 2
+    batches.add("a", "d", needs=[_call("e")])
+    batches.end("a")
+    batches.house.bed.pass_time(70)
+    assert batches.start() == []
+    assert f"rota resume {short(last)} --members" in [reason.remedy for reason in batches.client.explain(last)]
+    assert batches.client.resume(last).members == 4
+    assert batches.start() == ["c", "e"]
+
+
+def test_a_plain_pause_leaves_the_members_alone_also_after_one_with_members(batches: Batches) -> None:
+    last = batches.submit("a")
+    batches.start()
+    batches.client.pause(last, members=True)
+    batches.client.resume(last)
+    done = batches.client.pause(last)
+    batches.add("a", "b")
+    assert (done.waits, done.members, batches.start()) == (True, None, ["b"])
+
+
+def test_the_members_of_a_cancelled_job_can_be_paused_and_resumed(batches: Batches) -> None:
+    last = batches.submit("a")
+    batches.client.cancel(last)
+    assert (batches.client.pause(last, members=True).members, batches.start()) == (1, [])
+    assert (batches.client.resume(last, members=True).members, batches.start()) == (1, ["a"])
+    with pytest.raises(NotFound, match="no future"):
+        batches.client.pause(last, members=True)
+
+
+def test_a_sender_resumes_the_added_members_that_its_pause_has_stopped(batches: Batches) -> None:
+    batches.client.submit(_call("z"), after(60))  # creates the queue
+    batches.house.run(batches.store.access(allow=[Right("bob", "submit")]))
+    last = batches.keep(new_job(_call("last"), Once(), submitter="bob", scope="bob/", needs=[_call("a")])).id
+    batches.start()
+    bob = Sender("bob", ["change"])
+    batches.client._do(pausing(batches.store, last, Pause("bob", sender=bob, members=True)))
+    batches.add("a", "b")
+    assert batches.start() == []
+    batches.client._do(pausing(batches.store, last, Resume("bob", sender=bob)))
+    assert batches.start() == ["b"]
+
+
+def test_the_counts_have_each_member_at_all_depths_once(batches: Batches) -> None:
+    shared = Submission(_call("a"), needs=[_call("e")])
+    last = batches.submit(*(Submission(_call(name), needs=[shared]) for name in "bc"))
+    batches.start()
+    batches.end("e")
+    batches.start()
+    batches.add("a", "d", needs=[_call("f")])
+    needs = batches.house.shown(last).needs
+    assert needs is not None
+    assert (needs["members"], needs["left"], needs["direct"]) == (6, 5, {"members": 2, "states": {"scheduled": 2}})
+    listed = Counter(member.state for member in batches.client.members(last, deep=True))
+    assert needs["states"] == listed == {"scheduled": 4, "running": 1, "succeeded": 1}
+
+
+def test_the_counts_leave_out_the_past_of_a_chain(batches: Batches) -> None:
+    second = batches.client.submit(_call("b"), needs=[_call("a")])
+    last = batches.submit(second.id, Submission(_call("c"), after(60)))
+    assert len(list(batches.client.members(last, deep=True))) == 3
+    for name in "ab":
+        batches.start()
+        batches.end(name)
+    batches.sweep()
+    assert batches.client.get(last).needs["members"] == 2  # type: ignore[index]
+
+
+@pytest.mark.parametrize("regardless", [False, True])
+def test_a_death_blocks_only_the_jobs_that_need_its_success(batches: Batches, *, regardless: bool) -> None:
+    last = batches.submit(Submission(_call("b"), needs=[_call("a"), _call("c")], regardless=regardless))
+    batches.start()
+    batches.end("a", "dead", reason="no")
+    reason = batches.client.explain(last)[0]
+    assert (reason.text, reason.remedy) == (
+        ("It waits for 2 of 3 jobs.", f"rota members {short(last)} --deep")
+        if regardless
+        else ("It waits for 3 of 3 jobs; one is dead.", f"rota redrive {batches.id_of('a')}")
+    )

@@ -328,4 +328,14 @@ def test_each_field_of_a_command_refuses_an_empty_value(box, kind):
                 with suppress(NotFound):  # an earlier command has cancelled the job
                     carry_out(valid | {first: value})
                 found.add(f"{[first, *rest][-1]}={empty!r}")
-    assert found <= {"reason=''", "reason=' '", "args={}", "meta={}", "set={}", "retry={}", "exclude=[]", "needs=[]"}
+    assert found <= {
+        "reason=''",
+        "reason=' '",
+        "args={}",
+        "arg={}",
+        "meta={}",
+        "set={}",
+        "retry={}",
+        "exclude=[]",
+        "needs=[]",
+    }

@@ -6,7 +6,7 @@ This module reads the store, and puts the reasons in order. They come from `live
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound
@@ -21,7 +21,10 @@ from rota.sched.client.plans import Plan, single
 from rota.sched.client.show import naming, showing
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.job import KEY_SECONDS
-from rota.sched.store.views import JobView
+from rota.sched.model.needs import is_waiting
+from rota.sched.store.common.needs.waiters import summary
+from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -111,7 +114,7 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
     status = known or (yield from single(store.status()))
     reasons = [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
-    if view.needs and len(view.needs["dead"]) == 1:
+    if view.needs and view.needs["blocking"] == 1:
         member = yield from single(store.show(view.needs["dead"][0], None, 1))
         reasons = [with_dead_member(each, member) for each in reasons]
     return view, reasons
@@ -122,10 +125,20 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
     found = []
     for first in view.needs["open"] if view.needs else ():
         with suppress(NotFound):
-            member = yield from single(store.show(first, None, 1))
-            for _ in range(FOLLOWED):
-                if not (member.needs and member.needs["open"]) or member.needs["dead"] or member.state == "paused":
-                    break
-                member = yield from single(store.show(member.needs["open"][0], None, 1))
-            found.append(of_member(member.id, explain(member, status, member.id)[0]))
+            member = yield from single(store.show((yield _follow(store, first)), None, 1))
+            found.append(of_member(view, member.id, explain(member, status, member.id)[0]))
     return found
+
+
+@transaction(reads=True)
+def _follow(store: Any, member: str) -> Steps[str]:
+    """Goes down from a member while it only waits for others. It counts one level at a time, because a chain can be long."""
+    for _ in range(FOLLOWED):
+        jobs = yield from store.rows("job", Filter(job=member))
+        if not jobs or not is_waiting(jobs[0]["policy"]) or JobView(member, jobs[0]).state == "paused":
+            break
+        needs = summary((yield from store.member_states(member, 1)))
+        if not needs["open"] or (needs["dead"] and jobs[0]["policy"]["needs"] == "success"):
+            break
+        member = needs["open"][0]
+    return member

@@ -8,7 +8,6 @@ from rota.sched.base.ids import short
 from rota.sched.client.explain.ended import dead as of_dead
 from rota.sched.client.explain.reasons import Reason
 from rota.sched.model.attempts import is_spoiled
-from rota.sched.model.needs import OPEN
 
 if TYPE_CHECKING:
     from rota.sched.store.status import StatusView
@@ -17,11 +16,8 @@ if TYPE_CHECKING:
 
 def _counts(view: JobView) -> tuple[int, int, int]:
     """The numbers of all members, of those that the job waits for, and of the dead ones among these."""
-    assert view.job is not None
     assert view.needs is not None
-    states = view.needs["states"]
-    dead = states.get("dead", 0) if view.job["policy"]["needs"] == "success" else 0
-    return view.needs["members"], dead + sum(states.get(state, 0) for state in OPEN), dead
+    return view.needs["members"], view.needs["left"], view.needs["blocking"]
 
 
 def waits_text(view: JobView) -> str:
@@ -38,7 +34,8 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
         remedy = f"rota redrive {view.needs['dead'][0]}" if dead == 1 else f"rota redrive --members-of {job}"
         return Reason("dead_member", f"It {waits_text(view)}.", remedy)
     if left:
-        return Reason("needs", f"It {waits_text(view)}.", f"rota members {job}")
+        deep = view.needs["members"] > view.needs["direct"]["members"]
+        return Reason("needs", f"It {waits_text(view)}.", f"rota members {job}{' --deep' * deep}")
     text = "All jobs that it needs have ended."
     if "no_scheduler" in status.degraded:
         return Reason("no_scheduler", f"{text} No scheduler is running.", "rota scheduler")
@@ -46,8 +43,11 @@ def of_waiter(view: JobView, status: StatusView) -> Reason:
     return Reason("needs", f"{text} {more}", "rota status")
 
 
-def of_member(member: str, reason: Reason) -> Reason:
+def of_member(view: JobView, member: str, reason: Reason) -> Reason:
     """The reason of a member, as one of its waiter."""
+    assert view.needs is not None
+    if reason.remedy == f"rota resume {short(member)}" and view.needs["states"].get("paused", 0) > 1:
+        reason = reason._replace(remedy=f"rota resume {short(view.id)} --members")
     return reason._replace(text=f"It needs job {short(member)}: {reason.text}")
 
 

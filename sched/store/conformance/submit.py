@@ -266,7 +266,7 @@ def test_a_waiting_run_is_cancelled_at_once(house: House) -> None:
 def test_cancel_stops_running_runs_only_on_request(house: House) -> None:
     _, worker, dispatch, begun = house.started()
     kept = house.cancel(begun.key.job_id)
-    assert (kept.nothing, kept.running) == (True, 1)
+    assert (kept.job, kept.runs, kept.asked, kept.running) == (False, 0, 0, 1)
     stopped = house.cancel(begun.key.job_id, running=True)
     assert stopped.asked == 1
     run = (begun.key, begun.fence)

@@ -49,6 +49,7 @@ create table rota.job (
   changes jsonb,                            -- an array, the latest last: what was done, when, by whom, and why
   paused boolean not null default false,
   paused_by text,                           -- null if a scheduler paused it, and not a user
+  members_paused boolean,                   -- while it is paused: its members are, too, and so are those that are added
   paused_reason text,
   paused_at timestamptz,
   -- The checks refuse rows, written by hand, that would make a whole claim fail.
@@ -535,6 +536,7 @@ create table rota.need (                    -- one row for each waiting job and 
   result jsonb,
   checked_at timestamptz,                   -- only in place 0: when housekeeping last found the waiter
   own boolean,                              -- the member was stored for this waiter, without a key; a replacement cancels it, too
+  leaf boolean,                             -- the member is known to have no members, so a count need not look for them
   primary key (waiter, place, member)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index need_open on rota.need (waiter, place, member) where outcome is null;

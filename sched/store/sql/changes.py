@@ -139,6 +139,8 @@ def lock_pause(store: Base, name: str, *, queue: bool) -> Steps[tuple[datetime, 
 def write_pause(store: Base, name: str, state: Paused, *, queue: bool) -> Steps[None]:
     table, key = (t.queue, t.queue.c.name) if queue else (t.job, t.job.c.id)
     whose = {"paused_by": state.by, "paused_at": state.at, "paused_reason": state.reason}
+    if not queue:
+        whose["members_paused"] = None
     yield Query(sa.update(table).where(key == name).values(paused=state.paused, **whose))
     if not (queue or state.paused):
         late, now = t.job.c.next_run_at, (yield from store.now())

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.model.attempts import NO_RESULT
-from rota.sched.model.needs import UNKNOWN, Edge, Failure, OpenEdge
+from rota.sched.model.needs import ADDED, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import STATES, is_admitted
 from rota.sched.store.sql import tables as t
-from rota.sched.store.sql.by_primary_key import Delete, locking, portions
+from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions, locking, portions
 from rota.sched.store.sql.changes import cancel_job
 from rota.sched.store.transaction import Query, Steps
 
@@ -44,6 +44,14 @@ _SHOWN = sa.case((_UNDECIDED, _STATE), else_=_e.outcome)
 _OPEN = sa.select(*_KEY, _e.regardless, _STATE, _of_run(_r.retry_at)).where(_IS_OPEN).limit(sa.bindparam("most"))
 _FIRST_OPEN = _OPEN.where(_e.waiter == sa.bindparam("waiter")).order_by(*_KEY)
 _HAS_OPEN = sa.select(_e.waiter).where(_IS_OPEN, _e.waiter == sa.bindparam("waiter")).limit(1)
+_n = t.need.alias("its").c
+_ITS_REGARDLESS = sa.select(_n.regardless).where(_n.waiter == _e.member, _n.place == 0).limit(1).scalar_subquery()
+_BRANCHES = sa.select(_e.waiter, _e.member, _e.outcome, _ITS_REGARDLESS).where(
+    _e.waiter.in_(KEYS),
+    _e.leaf.is_not(True),
+    sa.or_(_e.own, _e.place == ADDED, sa.func.coalesce(_e.outcome, "dead") == "dead"),
+)
+_STATES = sa.select(_e.member, _SHOWN, _e.outcome).where(_e.waiter.in_(KEYS)).order_by(*_KEY)
 _NOT_ENDED = {*STATES, "scheduled", "paused", "dead"}
 
 
@@ -96,6 +104,15 @@ def own_members(waiters: Sequence[str], most: int) -> Steps[list[str]]:  # noqa:
 def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
     rows = yield from _by_ids(lambda some: sa.select(_r.job_id, _r.state).where(_r.job_id.in_(some)), ids)
     return {job_id for job_id, state in rows if state == "cancelled"}
+
+
+def note_members_paused(waiter: str) -> Steps[None]:
+    yield Query(sa.update(t.job).where(_j.id == waiter).values(members_paused=True))
+
+
+def paused_with_members(ids: Sequence[str]) -> Steps[set[str]]:
+    rows = yield from _by_ids(lambda some: sa.select(_j.id).where(_j.id.in_(some), _j.paused, _j.members_paused), ids)
+    return {job_id for (job_id,) in rows}
 
 
 def lock_edges(store: Base) -> Steps[None]:
@@ -212,10 +229,28 @@ def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
 
 
 def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
-    found = defaultdict(list)
-    for member, state in (yield Query(sa.select(_e.member, _SHOWN).where(_e.waiter == waiter).order_by(*_KEY))):
+    return states_of_all([waiter], named)
+
+
+def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+    found, states = defaultdict(list), dict[str, str]()
+    for member, state, noted in (yield from in_portions(_STATES, waiters)):
+        if member not in states or noted not in {None, "dead"}:  # the note outlasts the history
+            states[member] = state
+    for member, state in states.items():
         found[state].append(member)
     return {state: (len(ids), ids[:named]) for state, ids in found.items()}
+
+
+def branches(waiter: str) -> Steps[list[Branch]]:
+    """Reads level by level, because MariaDB and MySQL end a recursive statement at a depth of 1,000."""
+    found, level, seen = list[Branch](), {waiter}, {waiter}
+    while level:
+        new = [Branch(*row) for row in (yield from in_portions(_BRANCHES, level)) if row[-1] is not None]
+        found += new
+        level = {each.member for each in new} - seen
+        seen |= level
+    return found
 
 
 def unchecked(store: Base, seconds: float, most: int) -> Steps[list[str]]:

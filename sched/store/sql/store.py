@@ -107,11 +107,15 @@ class SqlStore(Base):
     still_open = staticmethod(needs.still_open)
     reopen = staticmethod(needs.reopen)
     own_members = staticmethod(needs.own_members)
+    note_members_paused = staticmethod(needs.note_members_paused)
+    paused_with_members = staticmethod(needs.paused_with_members)
     note_blocked = staticmethod(needs.note_blocked)
     release = needs.release
     give_up = needs.give_up
     member_rows = staticmethod(needs.member_rows)
     member_states = staticmethod(needs.member_states)
+    states_of_all = staticmethod(needs.states_of_all)
+    branches = staticmethod(needs.branches)
     unchecked = needs.unchecked
     checked = needs.checked
     drop_edges = staticmethod(needs.drop_edges)

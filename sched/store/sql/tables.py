@@ -60,6 +60,7 @@ _TYPES = {
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
     **dict.fromkeys(("expect", "began", "matters"), sa.Double()),
     "scope": sa.String(36),
+    **dict.fromkeys(("members_paused", "leaf"), sa.Boolean()),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
 
@@ -125,7 +126,7 @@ job = _table(
     "id",
     _JOB_REQUIRED,
     f"{_except(INHERITED, _JOB_REQUIRED)} schedule name request runs_left zone_data ahead"
-    " paused_by paused_reason paused_at changes needs",
+    " paused_by paused_reason paused_at members_paused changes needs",
     _column("missed", server_default=sa.text("-1")),
     sa.Index("rota_job_due", "queue", "recurring", "paused", "held", "next_run_at"),
     sa.UniqueConstraint("name", name="rota_job_name"),
@@ -181,7 +182,7 @@ need = _table(
     "need",
     "waiter place member",
     "regardless",
-    "outcome reason result checked_at own",
+    "outcome reason result checked_at own leaf",
     sa.Index("rota_need_open", "outcome", "waiter", "place", "member"),
     sa.Index("rota_need_member", "member"),
     sa.Index("rota_need_checked", "checked_at"),

@@ -51,7 +51,7 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
         if tick is None and (row := (yield from store.lock_job(job_id, None))):
             yield from note_declared(store, job_id, row, cancelled=True)
     done = yield from store.cancel(job_id, tick, change)
-    if done.nothing and not done.running and tick is None:
+    if done.nothing and tick is None:
         done = yield from store.cancel(job_id, tick, change)
     if (done.job or done.runs) and store.keeps_needs:
         yield from pass_on_end(cast("Edges", store), [job_id])

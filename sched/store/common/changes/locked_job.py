@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused, RotaError
@@ -40,6 +40,7 @@ from rota.sched.timing.recompute import zone_mark
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
+    from rota.sched.store.common.needs.graph import Edges
     from rota.sched.store.transaction import Steps
     from rota.sched.timing.schedule import When
 
@@ -132,15 +133,19 @@ class LockedJob:
         yield from self.store.note(self.id, entry, CHANGES)
 
     def _pause(self, change: Pause | Resume) -> Steps[PauseResult]:
+        graph, waits = cast("Edges", self.store), bool(self.old.policy.needs)
+        whole = waits and isinstance(change, Resume) and (yield from graph.paused_with_members([self.id]))
         state = yield from set_pause(self.store, self.id, change)
         assert state is not None
+        if waits and state.paused and change.members:
+            yield from graph.note_members_paused(self.id)
         if state.changed:
             yield from self._record(change, "paused" if state.paused else "resumed", version=self.row.version)
             if self.place.live:
                 yield from (pause_ticks if state.paused else resume_ticks)(self.store, self.id)
             if not state.paused:
                 yield from self.store.wake(self.id, at_once=bool(self.place.live))
-        return state
+        return replace(state, waits=waits, members=0 if whole else None)
 
     # Extra runs.
 

@@ -31,6 +31,12 @@ class Edges(Protocol):
     def cancelled_among(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Those of these jobs that were cancelled."""
 
+    def note_members_paused(self, waiter: str) -> Steps[None]:
+        """Notes on a locked, paused waiter that its members are paused with it. `write_pause` removes the note."""
+
+    def paused_with_members(self, ids: Sequence[str]) -> Steps[set[str]]:
+        """Those of these jobs that are paused, and have that note."""
+
     def lock_waiters(self, ids: Sequence[str]) -> Steps[dict[str, bool]]:
         """Locks the jobs that still wait, and says for each job whether it does. Leaves out those that another transaction has locked."""
 
@@ -70,9 +76,21 @@ def top_down(edges: Iterable[tuple[str, str]]) -> list[str]:
         return list(dict.fromkeys(job for pair in pairs for job in pair))
 
 
-def abandoned(store: Edges, waiters: Collection[str]) -> Steps[set[str]]:
-    """Those of these waiters that are cancelled, or that are a part only of cancelled batches, at any depth."""
-    edges, of_member = (yield from above(store, waiters)), defaultdict(list)
+def reached(start: Iterable[str], steps: Iterable[tuple[str, str]]) -> list[str]:
+    """These jobs, and all to which the pairs lead from them, the nearest first."""
+    following, found = defaultdict(list), list(dict.fromkeys(start))
+    for here, there in steps:
+        following[here].append(there)
+    seen = set(found)
+    for job in found:
+        found += (new := sorted({*following[job]} - seen))
+        seen.update(new)
+    return found
+
+
+def abandoned(store: Edges, waiters: Collection[str], edges: Sequence[Edge]) -> Steps[set[str]]:
+    """Those of these waiters that are cancelled, or that are a part only of cancelled batches. `edges` are those `above` them."""
+    of_member = defaultdict(list)
     over = yield from store.cancelled_among(sorted({*waiters, *(edge.waiter for edge in edges)}))
     for edge in edges:
         of_member[edge.member].append(edge)

@@ -19,12 +19,13 @@ from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.job import JobRef, NewJob
 from rota.sched.model.needs import ADDED, UNKNOWN, Edge, refuse_cycles
 from rota.sched.store.common.find_job import Finding, find_job
-from rota.sched.store.common.needs.graph import Edges, abandoned, above
+from rota.sched.store.common.needs.graph import Edges, abandoned, above, reached
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.transaction import Transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
+    from datetime import datetime
 
     from rota.sched.store.transaction import Steps
 
@@ -41,6 +42,12 @@ class Submitting(Finding, Edges, Protocol):
         """As in `Requests`. A job with `Policy.needs` is due NEVER."""
 
     def cancel(self, job_id: str, tick: str | None, change: Cancel) -> Steps[Cancelled]:
+        """As in `Changing`."""
+
+    def lock_pause(self, name: str, *, queue: bool) -> Steps[tuple[datetime, Any] | None]:
+        """As in `Changing`."""
+
+    def write_pause(self, name: str, state: Any, *, queue: bool) -> Steps[None]:
         """As in `Changing`."""
 
     def with_edges(self, waiters: Sequence[str]) -> Steps[set[str]]:
@@ -139,12 +146,18 @@ class _Submit:
         return ref.id
 
     def _edges(self, job: NewJob) -> list[Edge]:
-        members = {self._id(each, job.submitter): self._is_own(each) for each in job.needs}
+        members = {self._id(each, job.submitter): each for each in job.needs}
         regardless = job.policy.needs == "end"
-        return [Edge(job.id, place, member, regardless, own) for place, (member, own) in enumerate(members.items())]
+        return [
+            Edge(job.id, place, member, regardless, self._is_own(each), self._is_leaf(each))
+            for place, (member, each) in enumerate(members.items())
+        ]
 
     def _is_own(self, member: NewJob | str) -> bool:
         return isinstance(member, NewJob) and member.key is None and member.id not in self.apart
+
+    def _is_leaf(self, member: NewJob | str) -> bool:
+        return isinstance(member, NewJob) and not member.needs and self._id(member, None) == member.id
 
     def _added(self, jobs: Sequence[NewJob]) -> Steps[list[Edge]]:
         """The edges of jobs that a member adds to all of its waiters."""
@@ -157,9 +170,14 @@ class _Submit:
             own.get(edge.member, []).append(edge)
         if lonely := next((adder for adder in adders if not own[adder]), None):
             raise Refused(f"no job needs job {lonely}, so it cannot add members: use ctx.follow for a job of its own")
-        yield from self._stop_orphans(jobs, own)
+        waiters = {edge.waiter for each in own.values() for edge in each}
+        higher = yield from above(self.store, waiters)
+        yield from self._pause_added(jobs, [*(edge for each in own.values() for edge in each), *higher])
+        yield from self._stop_orphans(jobs, own, (yield from abandoned(self.store, waiters, higher)))
         edges = {
-            (edge.waiter, job_id): edge._replace(place=ADDED, member=job_id, own=self._is_own(job))
+            (edge.waiter, job_id): edge._replace(
+                place=ADDED, member=job_id, own=self._is_own(job), leaf=self._is_leaf(job)
+            )
             for job, job_id in zip(jobs, ids, strict=True)
             for edge in own[str(job.joins)]
         }
@@ -167,16 +185,31 @@ class _Submit:
             edges.pop((edge.waiter, edge.member), None)
         return list(edges.values())
 
-    def _stop_orphans(self, jobs: Sequence[NewJob], own: Mapping[str, list[Edge]]) -> Steps[None]:
+    def _new(self, job: NewJob) -> list[NewJob]:
+        """A job and its members at all depths, without those that were stored before."""
+        return [each for each in job.family if self.refs.get(each.id) == JobRef(each.id, duplicate=False)]
+
+    def _pause_added(self, jobs: Sequence[NewJob], edges: Sequence[Edge]) -> Steps[None]:
+        """Pauses the new members below a batch that is paused with its members. Its lock makes a resume wait, and then see them."""
+        paused = yield from self.store.paused_with_members(sorted({edge.waiter for edge in edges}))
+        for adder in sorted({str(job.joins) for job in jobs}) if paused else ():
+            for batch in reached([adder], ((edge.member, edge.waiter) for edge in edges)):
+                found = (yield from self.store.lock_pause(batch, queue=False)) if batch in paused else None
+                if found and found[1].paused:
+                    for each in (each for job in jobs if job.joins == adder for each in self._new(job)):
+                        yield from self.store.write_pause(each.id, found[1], queue=False)
+                        if each.needs:
+                            yield from self.store.note_members_paused(each.id)
+                    break
+
+    def _stop_orphans(self, jobs: Sequence[NewJob], own: Mapping[str, list[Edge]], over: set[str]) -> Steps[None]:
         """Cancels the new members of batches that are cancelled. Otherwise no cancel could stop a batch that grows."""
-        over = yield from abandoned(self.store, {edge.waiter for each in own.values() for edge in each})
         for job in jobs if over else ():
             edges = own[str(job.joins)]
             if all(edge.waiter in over for edge in edges):
                 why = Cancel("Rota", f"it was added to job {edges[0].waiter}, whose batch was cancelled")
-                for each in job.family:
-                    if self.refs.get(each.id) == JobRef(each.id, duplicate=False):
-                        yield from self.store.cancel(each.id, None, why)
+                for each in self._new(job):
+                    yield from self.store.cancel(each.id, None, why)
 
     def _check_known(self, known: Collection[str], edges: list[Edge], joined: set[str]) -> Steps[None]:
         """Checks the members that were stored before. Only they can be schedules, be missing, or close a cycle."""

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from rota.sched.model.needs import OPEN, UNKNOWN, BatchMember
 from rota.sched.store.common.find_job import find_job
-from rota.sched.store.common.needs.graph import above
+from rota.sched.store.common.needs.graph import above, reached
 from rota.sched.store.common.needs.submit import Submitting
 from rota.sched.store.transaction import Steps, transaction
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
-    from rota.sched.model.needs import Failure, OpenEdge
+    from rota.sched.model.needs import Branch, Failure, OpenEdge
     from rota.sched.store.protocol import AsyncLink
     from rota.sched.store.views import Row
 
@@ -32,6 +32,8 @@ NAMED = 5
 
 _ALL = 2**31 - 1
 
+Counted = dict[str, tuple[int, list[str]]]
+"""For each state, the number of members, and the ids of the first."""
 Place = tuple[str, int, str]
 """The key of an edge: waiter, place and member."""
 START: Place = ("00000000-0000-0000-0000-000000000000", -1, "00000000-0000-0000-0000-000000000000")
@@ -66,6 +68,15 @@ class Waiting(Submitting, Protocol):
 
     def member_states(self, waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
         """For each state, the number of a waiter's members, and the ids of the first."""
+
+    def states_of_all(self, waiters: Sequence[str], named: int) -> Steps[Counted]:
+        """The same for several waiters. A member that they share counts once."""
+
+    def branches(self, waiter: str) -> Steps[list[Branch]]:
+        """The branches below a waiter, at all depths. It follows only edges that are `own`, were added, are open or note a death.
+
+        So the earlier steps of a long chain cost nothing.
+        """
 
     def unchecked(self, seconds: float, most: int) -> Steps[list[str]]:
         """Waiters that housekeeping has not looked at for this time."""
@@ -236,13 +247,53 @@ def members(
     return [BatchMember.stored(*row[1:]) for row in rows], rest
 
 
-def progress(store: Waiting, waiter: str) -> Steps[Row]:
-    """The `needs` of a `JobView`."""
-    found = yield from store.member_states(waiter, NAMED)
-    first: Iterable[str] = (found[state][1][0] for state in reversed(OPEN) if state in found)
+class Tally:
+    """Counts the members of a job at all depths. A job without branches takes one count, whatever is asked."""
+
+    def __init__(self, store: Waiting, job: str, branches: Sequence[Branch] = (), named: int = NAMED) -> None:
+        self._store, self._job, self._branches, self._named = store, job, branches, named
+        self._known: dict[frozenset[str], Counted] = {}
+
+    def waiters(self, through: Callable[[Branch], bool] = lambda _: True) -> list[str]:
+        """The job, and the waiters below it to which such branches lead."""
+        return reached([self._job], ((each.waiter, each.member) for each in self._branches if through(each)))
+
+    def count(self, through: Callable[[Branch], bool] = lambda _: True) -> Steps[Counted]:
+        """Counts the members of those waiters."""
+        if (ids := frozenset(self.waiters(through))) not in self._known:
+            self._known[ids] = yield from (
+                self._store.states_of_all(sorted(ids), self._named)
+                if len(ids) > 1
+                else self._store.member_states(self._job, self._named)
+            )
+        return self._known[ids]
+
+    def direct(self) -> Steps[Counted]:
+        return self.count(lambda _: False)
+
+
+def summary(found: Counted) -> Row:
     return {
         "members": sum(count for count, _ in found.values()),
         "states": {state: count for state, (count, _) in sorted(found.items())},
         "dead": found.get("dead", (0, []))[1],
-        "open": list(first),
+        "open": [found[state][1][0] for state in reversed(OPEN) if state in found],
+    }
+
+
+def progress(store: Waiting, waiter: str, *, regardless: bool = False) -> Steps[Row]:
+    """The `needs` of a `JobView`."""
+    tally = Tally(store, waiter, (yield from store.branches(waiter)))
+    every, direct = summary((yield from tally.count())), summary((yield from tally.direct()))
+    awaited = yield from tally.count(lambda branch: branch.outcome in {None, "succeeded"})
+    blocking, first = 0, list[str]()
+    if every["dead"] and not regardless:
+        strict = yield from tally.count(lambda branch: branch.outcome is None and not branch.regardless)
+        blocking, first = strict.get("dead", (0, []))
+    return every | {
+        "dead": list(dict.fromkeys([*first, *every["dead"]]))[:NAMED],
+        "open": direct["open"],
+        "left": blocking + sum(awaited[state][0] for state in OPEN if state in awaited),
+        "blocking": blocking,
+        "direct": {name: direct[name] for name in ("members", "states")},
     }

@@ -142,7 +142,7 @@ _SET_PAUSE = "paused = %(paused)s, paused_by = %(by)s, paused_at = %(at)s, pause
 PAUSE_QUEUE = f"update rota.queue set {_SET_PAUSE} where name = %(id)s"
 # A tick that became late during the pause is due now: claims do not read older times, and `expires` should count from here.
 PAUSE_JOB = f"""
-update rota.job set {_SET_PAUSE},
+update rota.job set {_SET_PAUSE}, members_paused = null,
   next_run_at = case when %(paused)s then next_run_at else greatest(next_run_at, clock_timestamp()) end
 where id = %(id)s
 """

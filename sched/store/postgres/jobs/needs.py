@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.model.needs import MOST_MEMBERS, UNKNOWN, Edge, Failure, OpenEdge
+from rota.sched.model.needs import ADDED, MOST_MEMBERS, UNKNOWN, Branch, Edge, Failure, OpenEdge
 from rota.sched.model.states import is_admitted
 from rota.sched.store.postgres.fragments import (
     JOB_TO_HISTORY,
@@ -50,9 +50,10 @@ A member that still waits was noted as dead because of a death below it.
 """
 
 ADD = """
-insert into rota.need (waiter, place, member, regardless, own, checked_at)
+insert into rota.need (waiter, place, member, regardless, own, leaf, checked_at)
 select *, case when place = 0 then clock_timestamp() end
-from unnest(%s::uuid[], %s::int[], %s::uuid[], %s::boolean[], %s::boolean[]) x(waiter, place, member, regardless, own)
+from unnest(%s::uuid[], %s::int[], %s::uuid[], %s::boolean[], %s::boolean[], %s::boolean[])
+  x(waiter, place, member, regardless, own, leaf)
 on conflict do nothing
 """
 TELL = f"select count(pg_notify('{WAKE_CHANNEL}', '{NEEDS_NOTE}' || ids)) from unnest(%s::text[]) x(ids)"
@@ -90,6 +91,9 @@ CANCELLED = f"""
 select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.id) is null
   and (select h.outcome from rota.history h where h.job_id = x.id limit 1) = 'cancelled'
 """
+PAUSED_WITH_MEMBERS = (
+    f"select x.id::text from {_IDS} where (select j.paused and j.members_paused from rota.job j where j.id = x.id)"
+)
 _ITS_OPEN = "e.waiter = x.id and e.outcome is null"
 STILL_OPEN = f"select e.waiter::text from {_of_each(_ITS_OPEN, 'limit 1')}"
 FIRST_OPEN = _open(_of_each(_ITS_OPEN, "order by e.place, e.member limit %(each)s"))
@@ -188,25 +192,48 @@ union all select job_id, state, 3 from rota.run where job_id = g.low or job_id >
 _ENDED = (
     "select job_id as id, outcome as state, ended_at as rank from rota.history where job_id between g.low and g.high"
 )
-_GROUPS = f"""
+_COUNTED = f'place, member, member::text collate "C" as id, outcome, {_NOTED} as noted'
+_GROUPS = """
 select array_agg(place) as places, array_agg(member) as members, array_agg(outcome) as outcomes, array_agg(noted) as notes,
   count(*) - count(noted) as open,
   (min(id) filter (where noted is null))::uuid as low, (max(id) filter (where noted is null))::uuid as high
-from (
-  select place, member, member::text collate "C" as id, outcome, {_NOTED} as noted from rota.need e
-  where e.waiter = %(waiter)s offset 0) e
+from ({}) e
 group by left(id, 12)
 """
-STATES = f"""
+
+
+def _states(edges: str) -> str:
+    return f"""
 select state, count(*)::int, (array_agg(member order by place, member))[:%(named)s]::text[] from (
   select e.place, e.member,
     coalesce(e.noted, alive.states ->> e.member::text, ended.states ->> e.member::text,
       {_STATE}, (select outcome {_PAST}), e.outcome, '{UNKNOWN}') as state
-  from ({_GROUPS}) g
+  from ({_GROUPS.format(edges)}) g
   {_SCAN.format(rows=_ALIVE, wanted="g.open")} alive on true
   {_SCAN.format(rows=_ENDED, wanted="g.open - alive.found")} ended on true
   cross join lateral unnest(g.places, g.members, g.outcomes, g.notes) e(place, member, outcome, noted) offset 0) e
 group by state
+"""
+
+
+STATES = _states(f"select {_COUNTED} from rota.need e where e.waiter = %(waiter)s offset 0")
+# Of several edges to a member, one with its last outcome counts, or else an open one.
+STATES_OF_ALL = _states(f"""
+select distinct on (member) {_COUNTED} from {_of_each("e.waiter = x.id", "offset 0")}
+order by member, coalesce(outcome, 'dead') = 'dead', outcome nulls first, place
+""")
+
+BRANCHES = f"""
+with recursive below(waiter, member, outcome, regardless) as (
+  select null::uuid, %(waiter)s::uuid, null::text, false
+  union
+  select e.waiter, e.member, e.outcome, its.regardless from below b
+  cross join lateral (
+    select waiter, member, outcome from rota.need e where e.waiter = b.member and e.leaf is not true
+      and (e.own or e.place = {ADDED} or coalesce(e.outcome, 'dead') = 'dead') offset 0) e
+  cross join lateral (select regardless from rota.need n where n.waiter = e.member order by place, member limit 1) its
+)
+select waiter::text, member::text, outcome, regardless from below where waiter is not null
 """
 
 UNCHECKED = """
@@ -258,6 +285,14 @@ def own_members(waiters: Sequence[str], most: int) -> Steps[list[str]]:
 
 def cancelled_among(ids: Sequence[str]) -> Steps[set[str]]:
     return _ids(CANCELLED, ids)
+
+
+def note_members_paused(waiter: str) -> Steps[None]:
+    yield Query("update rota.job set members_paused = true where id = %s", [waiter])
+
+
+def paused_with_members(ids: Sequence[str]) -> Steps[set[str]]:
+    return _ids(PAUSED_WITH_MEMBERS, ids)
 
 
 def lock_edges() -> Steps[None]:
@@ -327,6 +362,15 @@ def member_rows(after: Place, most: int, *, results: bool) -> Steps[list[Any]]:
 
 def member_states(waiter: str, named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
     return {state: (n, ids) for state, n, ids in (yield Query(STATES, {"waiter": waiter, "named": named}))}
+
+
+def states_of_all(waiters: Sequence[str], named: int) -> Steps[dict[str, tuple[int, list[str]]]]:
+    rows = yield Query(STATES_OF_ALL, {"ids": text_array(waiters), "named": named})
+    return {state: (n, ids) for state, n, ids in rows}
+
+
+def branches(waiter: str) -> Steps[list[Branch]]:
+    return [Branch(*row) for row in (yield Query(BRANCHES, {"waiter": waiter}))]
 
 
 def unchecked(seconds: float, most: int) -> Steps[list[str]]:

@@ -22,6 +22,8 @@ _COLUMNS: list[tuple[str, str, Any]] = [
     ("rota_job", "reported_handler", sa.String(255)),
     ("rota_run", "reported_handler", sa.String(255)),
     ("rota_need", "own", sa.Boolean()),
+    ("rota_need", "leaf", sa.Boolean()),
+    ("rota_job", "members_paused", sa.Boolean()),
 ]
 
 
