@@ -38,6 +38,12 @@ def mark(key: int) -> None:
 
 
 @app.handler
+def stamp() -> None:
+    """Append the time to the file BENCH_MARKS."""
+    os.write(_file(), b"%f\n" % time.time())
+
+
+@app.handler
 def note_start(queue: str, seconds: float) -> None:
     """Append the name of the queue to the file BENCH_MARKS, and sleep."""
     os.write(_file(), f"{queue}\n".encode())

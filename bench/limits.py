@@ -2,7 +2,8 @@
 
 - slots: two schedulers and two workers run jobs under a limit. `most` is the highest number of runs that were active at a time.
 - gap: under a limit of one run, the time from the end of a handler to the start of the next one.
-- rate: starts in ten seconds under a rate of 100/s, with a backlog. With `away`, the workers start ten seconds after the jobs.
+- rate: the starts of handlers under a rate of 100/s, with a backlog. `most` is the highest number within any second. The workers are
+  there, start ten seconds after the jobs, or are busy, restarted and killed.
 - tenants: how late the jobs of one tenant start, while another one at its limit has no, a small and a large backlog.
 - beside: the rate of jobs without a limit, and its `ratio` to their rate alone. The target is 0.9. Beside them are 10,000 keys that take
   turns under a rate (`keys`), 10,000 limits of tenants (`limits`), or as many limits that each hold a run (`holding limits`).
@@ -13,14 +14,18 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import statistics
 import time
+from bisect import bisect_left
 from contextlib import ExitStack
 from functools import partial
+from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any
 
 from common import QUEUE, Bench, Report, Size, open_bench, parse, spread
-from handlers import live, times
+from handlers import live, stamp, times
 from rota import Client, Submission
 from rota.sched.model.limits import SetLimit, UnsetLimit
 
@@ -36,10 +41,6 @@ select max(active) from (
 GAPS = """
 select (result->>0)::float8 - lag((result->>1)::float8) over (order by (result->>0)::float8)
 from rota.history where handler = 'times' and outcome = 'succeeded'
-"""
-STARTS = """
-select count(*) from rota.history, (select min(begun_at) as first from rota.history) x
-where begun_at >= first + make_interval(secs => %s) and begun_at < first + make_interval(secs => %s)
 """
 LATENESS = "select extract(epoch from begun_at - due_at)::float8 * 1000 from rota.history where handler = 'live'"
 PLAIN_RATE = """
@@ -92,31 +93,40 @@ def slots(bench: Bench, report: Report, jobs: int) -> None:
         forget(bench)
 
 
+def disturb(bench: Bench) -> None:
+    """Run two workers, and keep them busy, restart one and kill one, each twice."""
+    with bench.member("worker"):
+        for stop in (signal.SIGTERM, signal.SIGKILL) * 2:
+            with bench.member("worker") as pid:
+                time.sleep(3)
+                bench.submit(3000)
+                bench.submit(40, partial(times.call, seconds=1.5))
+                time.sleep(4)
+                os.kill(pid, stop)
+
+
 def rate(bench: Bench, report: Report) -> None:
-    for away in (False, True):
-        with ExitStack() as stack:
-            limit(bench, rate=100.0, running=1000)
-            bench.submit(1500, lambda: times.call(seconds=0.0))
-            members(bench, stack, 1, 0 if away else 1)
-            if away:
+    with Client.open(bench.store) as client:
+        client.run(client.store.limits(UnsetLimit(f"queue:{QUEUE}")))
+    limit(bench, "tenant:rated", rate=100.0)
+    for workers, jobs in (("there", 1500), ("away at first", 1500), ("disturbed", 3000)):
+        with ExitStack() as stack, NamedTemporaryFile() as marks, Client.open(bench.store) as client:
+            bench.env["BENCH_MARKS"] = marks.name
+            client.submit_many([Submission(stamp.call(), tenant="rated")] * jobs)
+            members(bench, stack, 2, 0)
+            if workers == "away at first":
                 time.sleep(10)
-                members(bench, stack, 0, 1)
+            elif workers == "disturbed":
+                disturb(bench)
+            members(bench, stack, 0, 2)
             bench.wait_idle()
-        seconds = [bench.value(STARTS, n, n + 1) for n in range(10)]
-        report.add(
-            "rate",
-            workers="away at first" if away else "there",
-            per_s=bench.value(STARTS, 0, 10) / 10,
-            first=seconds[0],
-            low=min(seconds),
-            high=max(seconds),
-        )
+            starts = sorted(map(float, marks))
+        most = max(bisect_left(starts, at + 1) - n for n, at in enumerate(starts))
+        report.add("rate", workers=workers, per_s=round(len(starts) / (starts[-1] - starts[0]), 1), most=most)
         forget(bench)
 
 
 def tenants(bench: Bench, report: Report, held: int) -> None:
-    with Client.open(bench.store) as client:
-        client.run(client.store.limits(UnsetLimit(f"queue:{QUEUE}")))
     limit(bench, "tenant:busy", running=2)
     for backlog in (0, min(5_000, held // 10), held):  # the small backlog lasts as long as the measurement
         with ExitStack() as stack:

@@ -222,7 +222,7 @@ def test_a_run_that_was_not_held_yet_waits_for_the_real_start_before_it(place):
     house.submit(house.job())
     (second,) = gate.claim()
     (standing,) = house.begins(gate.worker, second).refused.values()
-    assert (standing.state, standing.early, standing.dispatch) == ("waiting", True, second.dispatch)
+    assert (*standing[:3], standing.early) == ("waiting", second.dispatch, second.handler, True)
     assert 3000 < standing.seconds < 3400
     house.bed.pass_time(standing.seconds)
     assert len(house.begin(gate.worker, second)) == 1

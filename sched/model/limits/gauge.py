@@ -107,7 +107,7 @@ class Gauge:
         later: dict[str, float] = {}
         for queue, scope in {(queue, scope) for queue, key in held for scope in (None, key)}:
             if rate := self._rules(scope).get("rate"):
-                at = round(self._time + max(SLACK, 1 / rate) * self._ahead(queue, scope, rate), 6)
+                at = round(self._time + self._ahead(queue, scope, rate) / float(rate), 6)
                 later[_name(scope)] = min(at, later.get(_name(scope), at))
         known = {scope: at for scope, at in self._next.items() if at > max(self._time, later.get(scope, 0.0))}
         self.state.pop("next", None)

@@ -105,7 +105,8 @@ took as (
 select me.id, took.* from me left join took on true
 """
 PACED = f"""
-select x.n, r.limits from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r where {_MAY_BEGIN} and {_PACED} order by r.due_at
+select x.n, r.limits, r.handler from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r
+where {_MAY_BEGIN} and {_PACED} order by r.due_at
 """
 
 STANDINGS = f"""
@@ -316,10 +317,12 @@ def begin(
     if len(begun) == len(refs):
         return Begins(begun, {})
     refs, early = _without(refs, {run.key for run in begun}), {}
-    if paced := {refs[n - 1]: gates for n, gates in (yield Query(PACED, params | _refs(refs)))}:
-        waits = yield from count_starts(paced)
-        early = {key: Standing("waiting", number, seconds=wait, early=True) for (key, number), wait in waits.items()}
-        begun += yield from _begin(sorted(paced.keys() - waits.keys()), params, counted=True)
+    if paced := (yield Query(PACED, params | _refs(refs))):
+        waits = yield from count_starts({n: gates for n, gates, _ in paced})
+        for n, _, handler in (row for row in paced if row[0] in waits):
+            key, dispatch = refs[n - 1]
+            early[key] = Standing("waiting", dispatch, handler, seconds=waits[n], early=True)
+        begun += yield from _begin(sorted(refs[n - 1] for n, *_ in paced if n not in waits), params, counted=True)
         refs = _without(refs, {*early, *(run.key for run in begun)})
     begins = (yield from _refuse(begun, refs, handlers, unknown_after)) if refs else Begins(begun, {})
     return begins._replace(refused={**begins.refused, **early})
