@@ -66,7 +66,13 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
     _check_choice(target, named, members=members)
     if target is not None:
         if members:
-            return _total((yield from cancelling_members(store, target, cancel, change.sender, dry_run=dry_run)))
+            return _total(
+                (
+                    yield from cancelling_members(
+                        store, target, cancel, change.sender, dry_run=dry_run, borrowed=borrowed
+                    )
+                )
+            )
         done: Cancelled = yield replace(cancel(target), dry=dry_run)
         return done
     if name := only_of_dead(which):

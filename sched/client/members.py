@@ -67,13 +67,21 @@ class Members(Listing[BatchMember]):
         return [member for member in page if self._state in {None, member.state}]
 
 
-def cancelling_members(
-    store: Store, target: str, cancel: Callable[[str], Transaction[Cancelled]], sender: Sender | None, *, dry_run: bool
+def cancelling_members(  # noqa: PLR0913 - the fields of the request
+    store: Store,
+    target: str,
+    cancel: Callable[[str], Transaction[Cancelled]],
+    sender: Sender | None,
+    *,
+    dry_run: bool,
+    borrowed: bool = False,
 ) -> Plan[list[Cancelled]]:
     """Cancels a job, its members that have not ended, and theirs. After an interruption, the same request continues with the rest."""
     target = yield _find(keeping_needs(store), target, sender)
     done: dict[str, Cancelled] = yield replace(_change_all([target], cancel), dry=dry_run)
-    done |= yield from _changing_below(store, target, {*OPEN, "dead"}, cancel, dry_run=dry_run)
+    done |= yield from _changing_below(
+        store, target, {*OPEN, "dead"}, cancel, dry_run=dry_run, waits=not (dry_run or borrowed)
+    )
     return [replace(each, targets=() if each.nothing else (job_id,)) for job_id, each in done.items()]
 
 
@@ -93,7 +101,7 @@ def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResu
     if not change.members and done.members is None:
         return done
     states = {*OPEN} - {"running"} if pauses else {"paused", "held"}
-    below = yield from _changing_below(store, done.id, states, partial(_pause_member, store, change))
+    below = yield from _changing_below(store, done.id, states, partial(_pause_member, store, change), waits=pauses)
     if ended and not below:
         raise ended
     return replace(done, paused=pauses, members=sum(each.changed for each in below.values()))
@@ -110,22 +118,32 @@ def _pause_member(store: Any, change: Pause | Resume, job_id: str) -> Steps[Paus
     return done
 
 
-def _changing_below(
-    store: Store, target: str, states: set[str], change: Callable[[str], Transaction[T]], *, dry_run: bool = False
+def _changing_below(  # noqa: PLR0913 - keywords
+    store: Store,
+    target: str,
+    states: set[str],
+    change: Callable[[str], Transaction[T]],
+    *,
+    waits: bool,
+    dry_run: bool = False,
 ) -> Plan[dict[str, T]]:
     """Changes the members in these states at all depths, after the job itself has changed. Returns the results by id.
 
     Each waiter comes before its members, whose end would start it if it has `regardless`. A member that is added after the change
     of its waiter is stored as cancelled or paused. The second round finds those that were added just before.
+
+    waits: wait for completions that are open, and may be adding members. In a caller's transaction, the locks would hold up later ones.
     """
     done, seen = dict[str, T](), {target}
-    for _ in range(2):
+    for first in (True, False):
         pairs = yield from _below(store, target)
         chosen = {member.job_id for _, member in pairs if member.state in states} - seen
         ids = [each for each in top_down((waiter, member.job_id) for waiter, member in pairs) if each in chosen]
         for n in range(0, len(ids), TOGETHER):
             done |= yield replace(_change_all(ids[n : n + TOGETHER], change), dry=dry_run)
         seen |= chosen
+        for job_id in {member.job_id for _, member in pairs if member.state == "running"} if first and waits else ():
+            yield transaction()(keeping_needs(store).await_end)(job_id)
     return done
 
 

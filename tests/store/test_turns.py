@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
 import psycopg
 import pytest
 from rota.sched.base.ids import RunKey
+from rota.sched.client.client import Client
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.edits import Cancel, Cancelled
+from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 from rota.sched.timing.schedule import Schedule
 
 from tests.conftest import BOUND
 from tests.store.conftest import heard
+from tests.store.needs import Batches
 from tests.waiting import until
 
 if TYPE_CHECKING:
@@ -243,3 +247,20 @@ def test_concurrent_claims_ends_and_redrives_never_make_runs_overlap(house):
         house.run(house.store.settle([End(key, fence, "succeeded")]))
     assert house.sql("select state from rota.run") == []
     assert house.sql(enough) == [(True,)]
+
+
+@pytest.mark.parametrize(("verb", "state"), [("pause", "paused"), ("cancel", "cancelled")])
+def test_a_change_of_a_batch_reaches_the_member_that_an_open_completion_adds(house, verb, state):
+    with closing(Client(house.store, "ann")) as client, ThreadPoolExecutor(1) as pool:
+        batches = Batches(house, client)
+        last = batches.submit("a")
+        batches.start()
+        run, added = batches.running["a"], house.job()._replace(joins=batches.id_of("a"))
+        with opened(house, house.store.settle([End(run.key, run.fence, "succeeded")])) as end:
+            house.store.drive(end, submit_jobs(house.store, [added], own_transaction=False))
+            change = pool.submit(getattr(client, verb), last, members=True)
+            blocked = BLOCKED.replace("application_name = 'rota other' and ", "")
+            until(lambda: change.done() or house.sql(blocked) == [(1,)], "the wait for the completion")
+            end.commit()
+        change.result(BOUND)
+        assert batches.states(last) == ["succeeded", state]

@@ -104,6 +104,7 @@ class PostgresStore(Base):
     member_states = staticmethod(needs.member_states)
     states_of_all = staticmethod(needs.states_of_all)
     branches = staticmethod(needs.branches)
+    await_end = staticmethod(needs.await_end)
     unchecked = staticmethod(needs.unchecked)
     checked = staticmethod(needs.checked)
     drop_edges = staticmethod(needs.drop_edges)

@@ -253,6 +253,10 @@ def branches(waiter: str) -> Steps[list[Branch]]:
     return found
 
 
+def await_end(store: Base, job_id: str) -> Steps[None]:
+    yield from store.lock_runs(job=job_id)
+
+
 def unchecked(store: Base, seconds: float, most: int) -> Steps[list[str]]:
     old = sa.select(_e.waiter).where(_e.checked_at < shifted((yield from store.now()), -seconds))
     return [waiter for (waiter,) in (yield Query(old.limit(most)))]

@@ -116,6 +116,7 @@ class SqlStore(Base):
     member_states = staticmethod(needs.member_states)
     states_of_all = staticmethod(needs.states_of_all)
     branches = staticmethod(needs.branches)
+    await_end = needs.await_end
     unchecked = needs.unchecked
     checked = needs.checked
     drop_edges = staticmethod(needs.drop_edges)

@@ -78,6 +78,9 @@ class Waiting(Submitting, Protocol):
         So the earlier steps of a long chain cost nothing.
         """
 
+    def await_end(self, job_id: str) -> Steps[None]:
+        """Waits for a transaction that is ending a run of this job."""
+
     def unchecked(self, seconds: float, most: int) -> Steps[list[str]]:
         """Waiters that housekeeping has not looked at for this time."""
 

@@ -373,6 +373,10 @@ def branches(waiter: str) -> Steps[list[Branch]]:
     return [Branch(*row) for row in (yield Query(BRANCHES, {"waiter": waiter}))]
 
 
+def await_end(job_id: str) -> Steps[None]:
+    yield Query("select from rota.run where job_id = %s for key share", [job_id])
+
+
 def unchecked(seconds: float, most: int) -> Steps[list[str]]:
     return [job_id for (job_id,) in (yield Query(UNCHECKED, [seconds, most]))]
 
