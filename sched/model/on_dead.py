@@ -63,7 +63,7 @@ def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str
     """Returns the `handler`, `queue` and `parameter` for the death of a run. None if its app has no `on_dead` for it.
 
     The run's app is the one that has announced its handler, or else the one that serves its queue. The `on_dead` of the handler
-    comes before that of the app, unless the app's latest announcement lacks it. That of the app stands in the rows of this announcement.
+    comes before that of the app, which stands in the rows of the app's latest announcement.
     """
     related = [row for row in rows if row.name == handler or queue in row.queues]
     if not related:
@@ -71,10 +71,8 @@ def reaction(handler: str, queue: str, rows: Sequence[Announced]) -> Mapping[str
     first = max(related, key=lambda row: (row.name == handler, queue in row.queues, row.seen_at))
     own = first.options.get("on_dead", {}).get("own") if first.name == handler else None
     of_app = sorted((row for row in rows if row.app == first.app), key=lambda row: row.seen_at, reverse=True)
-    current = [row for row in of_app if row.seen_at > of_app[0].seen_at - TOGETHER]
-    gone = own and all(row.name != own["handler"] for row in current)
-    of_all = next(filter(None, (row.options.get("on_dead", {}).get("app") for row in current)), None)
-    return (of_all or own) if gone else (own or of_all)
+    latest = (row.options.get("on_dead", {}).get("app") for row in of_app if row.seen_at > of_app[0].seen_at - TOGETHER)
+    return own or next(filter(None, latest), None)
 
 
 def job_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> NewJob | None:

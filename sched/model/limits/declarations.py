@@ -17,7 +17,7 @@ from rota.sched.model.names import LATELY
 from rota.sched.model.policy import given
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
     from datetime import datetime
 
     from rota.sched.model.names import Announced, HandlerRow
@@ -113,6 +113,28 @@ def declare(handler: HandlerRow, row: Announced | None, members: list[int] | Non
         elif rest:
             others.append(each._replace(members=rest))
     return replace(handler, **with_declarations(handler.options, [*others, new]))
+
+
+def outdated(rows: Sequence[Announced], fleet: Fleet) -> Iterator[Announced]:
+    """Yields the rows with declarations that count no more, as they have to be.
+
+    If an app has live workers, a handler that they all lack keeps only its own `on_dead`, and only if they have that one.
+    """
+    live: defaultdict[str, set[str]] = defaultdict(set)
+    for row in rows:
+        if fleet.live(declarations(row)):
+            live[row.app].add(row.name)
+    for row in rows:
+        kept, handlers = fleet.in_force(row), live[row.app]
+        if handlers and row.name not in handlers:
+            kept = [_heard_by(each, handlers) for each in kept]
+        if kept != declarations(row):
+            yield row._replace(**with_declarations(row.options, kept))
+
+
+def _heard_by(each: Declaration, handlers: Collection[str]) -> Declaration:
+    own = (each.on_dead or {}).get("own")
+    return each._replace(on_dead={"own": own} if own and own["handler"] in handlers else None)
 
 
 def declared_limits(

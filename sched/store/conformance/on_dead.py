@@ -122,6 +122,16 @@ def test_the_app_hears_of_a_death_if_a_deploy_has_removed_the_on_dead_of_the_han
     assert _death(house) == ["alert"]
 
 
+def test_a_version_that_was_rolled_back_does_not_decide_who_hears_of_a_death(house: House) -> None:
+    _declare(house, own="refund")
+    house.bed.pass_time(11)
+    new = _declare(house, name="other", whole="alert")
+    assert _death(house) == ["refund"]
+    house.run(house.store.leave(new))
+    assert _death(house) == ["refund"]
+    assert _death(house, handler="other") == []
+
+
 def test_a_job_that_stems_from_a_death_causes_no_other(house: House) -> None:
     _declare(house, own="send", whole="send")
     assert _death(house, policy=Policy(dead="a run")) == []

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol
 
-from rota.sched.model.limits.declarations import Fleet, declarations, declare, declared_limits, with_declarations
+from rota.sched.model.limits.declarations import Fleet, declarations, declare, declared_limits, outdated
 from rota.sched.store.common.limits.renew_gates import ChangingLimits, next_portion, store_limits
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def announce_handlers(
     rows = yield from store.announced(None)
     fleet, before = (yield from _fleet(store, rows)), {(row.app, row.name): row for row in rows}
     yield from write([declare(each, before.get((each.app, each.name)), members, fleet) for each in handlers])
-    if (former := _names(rows)) or any(each.options.get("limit") for each in handlers):
+    if (former := _names(rows)) or _any_on_dead(rows) or any(each.options.get("limit") for each in handlers):
         yield from settle_limits(store, former)
 
 
@@ -87,20 +87,19 @@ def _changes(
 ) -> Steps[tuple[list[Announced], dict[str, StoredLimit]]]:
     """The rows of handlers and the limits that have to change, as they will be."""
     rows = yield from store.announced(None)
-    if not (names := {*former, *_names(rows)}) and not any("on_dead" in row.options for row in rows):
+    if not (names := {*former, *_names(rows)}) and not _any_on_dead(rows):
         return [], {}
     fleet = yield from _fleet(store, rows)
     fleet = replace(fleet, joining=timedelta(0)) if left else fleet
-    pruned = [
-        row._replace(**with_declarations(row.options, kept))
-        for row in rows
-        if len(kept := fleet.in_force(row)) < len(declarations(row))
-    ]
-    return pruned, declared_limits(rows, fleet, (yield from store.named_limits(names)))
+    return [*outdated(rows, fleet)], declared_limits(rows, fleet, (yield from store.named_limits(names)))
 
 
 def _names(rows: Sequence[Announced]) -> set[str]:
     return {each.limit["name"] for row in rows for each in declarations(row) if each.limit}
+
+
+def _any_on_dead(rows: Sequence[Announced]) -> bool:
+    return any("on_dead" in row.options for row in rows)
 
 
 def _fleet(store: Declaring, rows: Sequence[Announced]) -> Steps[Fleet]:

@@ -73,7 +73,6 @@ declare
   tick constant text := to_char(new.scheduled_for at time zone 'utc', rfc3339);
   error constant jsonb := new.errors -> -1;
   its_app text;
-  lately timestamptz;
   target jsonb;
   job uuid;
   earlier constant text[] := regexp_match(new.reported_death, '^([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})@([0-9T:.-]{26}Z)$');
@@ -91,11 +90,11 @@ begin
     select h.app into its_app from rota.served s join rota.handler h on h.app = s.app where s.queue = new.queue
     order by h.seen_at desc limit 1;
   end if;
-  select max(seen_at) - interval '10 s' into lately from rota.handler where app = its_app;
-  if not exists (select from rota.handler h where h.app = its_app and h.name = target ->> 'handler' and h.seen_at > lately) then
-    target := coalesce((
-      select h.options -> 'on_dead' -> 'app' from rota.handler h
-      where h.app = its_app and h.options -> 'on_dead' ? 'app' and h.seen_at > lately order by h.seen_at desc limit 1), target);
+  if target is null then
+    select h.options -> 'on_dead' -> 'app' into target from rota.handler h
+    where h.app = its_app and h.options -> 'on_dead' ? 'app'
+      and h.seen_at > (select max(seen_at) from rota.handler where app = its_app) - interval '10 s'
+    order by h.seen_at desc limit 1;
   end if;
   if target is null then
     return null;
