@@ -1,4 +1,4 @@
-"""The versions of two apps. Deploys start their workers in any order.
+"""The versions of three apps. Deploys start their workers in any order.
 
 The handlers only record writes, if anything: the machine decides when and how each attempt ends. `n` identifies the data of a job.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from rota import App, Breaker, Call, Context, Each, Limit, Retry, after, cron, every
+from rota import App, Breaker, Call, Context, DeadRun, Each, Limit, Retry, after, cron, every
 
 START = datetime(2041, 1, 1, 0, 10, tzinfo=UTC)
 CAMPAIGN_END = START + timedelta(days=2)
@@ -23,6 +23,9 @@ def plain(n: int, customer: str) -> None: ...
 
 
 def with_memo(n: int, customer: str, memo: str = "") -> None: ...
+
+
+def hearing(dead: DeadRun) -> None: ...
 
 
 def writing(ctx: Context, n: int, customer: str) -> None:
@@ -65,8 +68,29 @@ def crm(version: int) -> App:
     return app
 
 
-VERSIONS = {"pay": [pay(n) for n in range(4)], "crm": [crm(n) for n in range(3)]}
+def shop(version: int) -> App:
+    """Version 1 adds the app's `on_dead`. Version 2 drops `charge` and its `on_dead`, and version 3 has both, but apart."""
+    app = App("shop")
+    app.handler(plain, name="order", retry=RETRY, limit=Limit("ledger", running=1))
+    app.handler(plain, name="quote", retry=RETRY, limit=Limit("api", rate="2/m"))
+    app.handler(plain, name="poll", retry=RETRY, on_dead=app.handler(hearing, name="restart", retry=RETRY))
+    if version != 2:
+        undo = app.handler(hearing, name="undo", retry=RETRY)
+        app.handler(plain, name="charge", retry=RETRY, on_dead=undo if version < 2 else None)
+    if version >= 1:
+        app.on_dead(app.handler(hearing, name="alert", retry=RETRY))
+    return app
+
+
+VERSIONS = {"pay": [*map(pay, range(4))], "crm": [*map(crm, range(3))], "shop": [*map(shop, range(4))]}
 """The versions of each app, the oldest first. The latest one accepts the jobs of all others. An app's queue has its name."""
+WITH_SHOP = (
+    [("shop", "charge")],
+    [("shop", "poll")],
+    [("shop", "order"), ("pay", "sync")],
+    [("shop", "quote"), ("crm", "fetch")],
+)
+"""The handlers of `shop` that programs submit, each with the one that shares its limit."""
 
 
 def title(app: App) -> str:

@@ -126,7 +126,7 @@ def add_member(world: World, dice: Dice) -> None:
     new = attempt.attempt.pending.jobs[-1]
     world.end(attempt, None if dice.chance(0.7) else ValueError())
     if run.state == "succeeded":
-        job.id, job.tenant = new.id, new.tenant
+        job.id, job.tenant, job.stems = new.id, new.tenant, run.job.bequest
         world.model.jobs[job.id] = job
         job.run().due = world.now
         for waiter in waiters(run.job):
@@ -234,7 +234,7 @@ class JobsWaitForTheirMembers(Promise):
             return
         job.explained = states
         dead = [each for each in job.awaited if each.run().state == "dead"]
-        reasons = {each.code: each for each in self.world.client.explain(job.id)}
+        reasons = {each.code: each for each in reversed(self.world.client.explain(job.id))}  # its own come first
         reason = reasons.get("dead_member" if dead else "needs")
         said = f"the members of {job} are {states}, but explain says {reasons}"
         expect(reason and re.search(rf"waits for {len(job.awaited)} of {len(states)} job", reason.text), said)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import short
 
+from tests.crossings.apps import START, VERSIONS
 from tests.crossings.model import expect
 from tests.crossings.world import Promise
 
@@ -17,12 +18,16 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from tests.crossings.model import Job, Rule, Run
-    from tests.crossings.world import World
+    from tests.crossings.world import Message, World
 
 PACE = timedelta(seconds=0.2)
 """The time by which a rate may be late."""
 DEFERRED = timedelta(seconds=61)
 """The longest pause after a worker has lacked a handler."""
+FIGURES = timedelta(seconds=1.1)
+"""The time until a scheduler acts on the first worker of a queue, or on the loss of its last."""
+PATIENCE = timedelta(seconds=3.1)
+"""The time for which a run keeps its slot in a queue without workers."""
 CAUSES = {
     "paused": {"paused", "queue paused"},
     "not_due": {"not due"},
@@ -40,16 +45,16 @@ class RunsWaitForACause(Promise):
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        self._published: list[tuple[datetime, Job, str]] = []
+        self._published: list[tuple[datetime, Job, str | None]] = []
         self._waited: dict[Job, datetime] = {}
         """When each job last had a message. A rate counts from then."""
         self._explained: Counter[object] = Counter()
 
     def published(self, run: Run) -> None:
-        self._published.append((self.world.now, run.job, run.job.args["customer"]))
+        self._published.append((self.world.now, run.job, run.job.customer))
 
     def stepped(self) -> None:
-        self._waited |= {message.run.job: self.world.now for message in self.world.messages}
+        self._waited |= {message.run.job: self.world.now for message in self._slots()}
         for run in self.model.runs("pending"):
             if not run.job.recurring:
                 causes = self._causes(run)
@@ -72,7 +77,7 @@ class RunsWaitForACause(Promise):
         expect(not codes & {"succeeded", "running", "dead", "cancelled", "unknown"}, said)
         for code in codes & CAUSES.keys():
             expect(causes & CAUSES[code], f"{said}, but {code} is not true")
-        if self.world.settled and not causes & {"paused", "queue paused", "no worker", "replaces"}:
+        if self.world.settled and not causes & {"paused", "queue paused", "no worker", "new worker", "replaces"}:
             expect({f"limit {name}" for name in limits} <= causes, f"{said}, but the limit has room")
         if not causes & {"published", "deferred", "not due", "members"}:
             for cause, code in (("paused", "paused"), ("queue paused", "paused"), ("no scheduler", "no_scheduler")):
@@ -86,6 +91,7 @@ class RunsWaitForACause(Promise):
             "not due": run.due > now,
             "no scheduler": world.scheduler is None,
             "no worker": not any(app.name == job.queue and job.handler in app.handlers for app in self.model.apps),
+            "new worker": world.consumers and not self._is_known(job.queue),
             "published": any(message.run is run for message in world.messages),
             "deferred": run.refused and run.refused[-1] + DEFERRED > now,
             "members": job.waits,
@@ -95,6 +101,16 @@ class RunsWaitForACause(Promise):
         }
         return {*(cause for cause, true in facts.items() if true), *self._full_limits(job)}
 
+    def _is_known(self, queue: str) -> bool:
+        return self.world.staffed.get(queue, START) + FIGURES < self.world.now
+
+    def _slots(self) -> list[Message]:
+        """The messages that may have a slot. Those of a queue without workers soon give it to the other queues."""
+        world = self.world
+        recent = {job.queue for at, job, _ in self._published if at + PATIENCE > world.now}
+        idle = {queue for queue in VERSIONS if world.consumers and not world.serves(queue) and self._is_known(queue)}
+        return [message for message in world.messages if message.run.job.queue not in idle - recent]
+
     def _full_limits(self, job: Job) -> Iterator[str]:
         for rule in self.model.rules(job):
             if self.model.paused(rule, self.world.now) or self._full(rule):
@@ -103,7 +119,7 @@ class RunsWaitForACause(Promise):
     def _full(self, rule: Rule) -> bool:
         """Whether a limit may be without room. Each message counts as a slot, although some are no longer valid."""
         world, covers = self.world, self.model.covers
-        waiting = sum(covers(rule, message.run.job) for message in world.messages)
+        waiting = sum(covers(rule, message.run.job) for message in self._slots())
         active = waiting + sum(covers(rule, attempt.message.run.job) for attempt in world.attempts)
         if active >= (rule.running or 1e9) or (active and rule.scope in self.model.opened):
             return True

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from tests.crossings.apps import CUSTOMERS, VERSIONS
+from tests.crossings.apps import CUSTOMERS, VERSIONS, WITH_SHOP
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -18,6 +18,8 @@ Step = Callable[["World", "Dice"], None]
 
 DEPTH = 400_000
 """The first seed that knows graphs of several levels, and redrives of jobs that have lost their key."""
+SHOP = 500_000
+"""The first seed that knows the app `shop`, `on_dead`, busy workers and the consumers of queues."""
 STEPS: dict[Step, tuple[float, bool, int]] = {}
 """Each step with its weight, whether every seed uses it, and the first seed that knows it."""
 
@@ -41,8 +43,12 @@ class Dice(random.Random):
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
-        every = [(app, name) for app, versions in VERSIONS.items() for name in versions[-1].handlers]
+        self.apps = ["pay", "crm"]
+        every = [(app, name) for app in self.apps for name in VERSIONS[app][-1].handlers]
         self.handlers = self.sample(every, self.choice((1, 2, 2, 4)))
+        if seed >= SHOP:
+            self.apps.append("shop")
+            self.handlers[self.randint(0, 2) :] = self.choice(WITH_SHOP)
         self.customers = self.sample(CUSTOMERS, self.choice((2, 2, 4)))
         by_name = sorted(STEPS.items(), key=lambda item: item[0].__name__)
         self._weights = {

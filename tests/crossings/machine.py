@@ -12,13 +12,14 @@ from tests.crossings import (
     backfills,
     batches,
     causes,
+    deaths,
     promises,
     steps_of_members,
     steps_of_operators,
     steps_of_programs,
 )
 from tests.crossings.apps import VERSIONS
-from tests.crossings.dice import Dice, Impossible
+from tests.crossings.dice import SHOP, Dice, Impossible
 from tests.crossings.model import Finding, expect
 from tests.crossings.stores import seeded_store
 from tests.crossings.world import World
@@ -31,6 +32,7 @@ STEPS = 120
 PROMISES = (
     batches.JobsWaitForTheirMembers,  # first, because the others need what it learns
     backfills.BackfillsLeaveTheScheduleAlone,
+    deaths.EachDeathIsHeardOfOnce,
     promises.OneEffectForEachTick,
     promises.WritesCommitWithTheirRun,
     promises.NoTickIsLost,
@@ -46,7 +48,7 @@ PROMISES = (
 def cross(url: str, seed: int) -> list[str]:
     """Runs a seed on an empty store, and returns what has happened. Raises a `Finding` with the steps that led to it."""
     with seeded_store(url, seed) as place, closing(Client(place.store, "ann")) as client:
-        world, dice = World(place, client), Dice(seed)
+        world, dice = World(place, client, consumers=seed >= SHOP), Dice(seed)
         world.promises = [promise(world) for promise in PROMISES]
         try:
             for first in (steps_of_members.start_scheduler, steps_of_members.start_worker, steps_of_programs.submit):
@@ -56,7 +58,7 @@ def cross(url: str, seed: int) -> list[str]:
                 with suppress(Impossible):
                     _take(dice.step(), world, dice)
                     taken += 1
-            _clear_the_way(world)
+            _clear_the_way(world, dice.apps)
             _run_the_rest(world)
         except Exception as error:
             replay = f"make crossings SEED={seed} STORE={type(place).__name__.lower()} MINUTES=0"
@@ -70,7 +72,7 @@ def _take(step: Step, world: World, dice: Dice) -> None:
     world.tell("stepped")
 
 
-def _clear_the_way(world: World) -> None:
+def _clear_the_way(world: World, apps: list[str]) -> None:
     """Ends all pauses, finishes the deploys, and redrives or discards dead members."""
     model = world.model
     world.say("the last deploy")
@@ -78,8 +80,8 @@ def _clear_the_way(world: World) -> None:
         world.start_scheduler()
     for worker in list(world.workers):
         world.remove_worker(worker, killed=False)
-    for versions in VERSIONS.values():
-        world.start_worker(versions[-1])
+    for app in apps:
+        world.start_worker(VERSIONS[app][-1])
     for job in steps_of_operators.living(world):
         if job.paused:
             steps_of_operators.resume(world, job)

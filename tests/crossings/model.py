@@ -52,6 +52,7 @@ class Job:
     doubtful: it may count as replaced, because its batch is. The machine does not redrive it.
     kept_out: it is dead, and `keep` has given its key to a later job.
     key_at: when a redrive has given it its key back.
+    stems: the run whose death has caused it, directly or through other jobs.
     waits: no scheduler has let it go yet.
     explained: the states of its members when `explain` was last checked.
     runs: the runs of a schedule that were published, by tick. Another job has its one run from its submit on, under "".
@@ -79,6 +80,7 @@ class Job:
     kept_out: bool = False
     key_at: datetime = START
     regardless: bool = False
+    stems: Run | None = None
     waits: bool = False
     explained: list[str] = field(default_factory=list)
     paused: bool = False
@@ -98,6 +100,15 @@ class Job:
     @property
     def alive(self) -> bool:
         return not (self.cancelled or self.over) if self.recurring else self.run().alive
+
+    @property
+    def customer(self) -> str | None:
+        return self.args.get("customer")
+
+    @property
+    def bequest(self) -> Run | None:
+        """The death from which the jobs stem that its success stores. A success of the handler that has died settles that."""
+        return self.stems if self.stems and self.stems.job.handler != self.handler else None
 
     @property
     def awaited(self) -> list[Job]:
@@ -247,7 +258,7 @@ class Model:
         return Rule(name, customer, **numbers | self.overrides[name, customer])
 
     def covers(self, rule: Rule, job: Job) -> bool:
-        return rule.name in self.limits(job) and rule.customer in {None, job.args["customer"]}
+        return rule.name in self.limits(job) and rule.customer in {None, job.customer}
 
     def pause(self, scope: Scope, until: datetime) -> None:
         """Pauses a limit or one of its customers, unless it has a longer pause."""

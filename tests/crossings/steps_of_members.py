@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rota import NoRetry, RetryAfter, Snooze
 
 from tests.crossings.apps import VERSIONS, title
-from tests.crossings.dice import DEPTH, Impossible, step
+from tests.crossings.dice import DEPTH, SHOP, Impossible, step
 from tests.crossings.world import Message
 
 if TYPE_CHECKING:
@@ -92,7 +92,7 @@ def start_worker(world: World, dice: Dice) -> None:
     """Starts a worker of any version, mostly of an app that gets jobs."""
     if len(world.workers) >= 4:
         raise Impossible
-    app = dice.choice(VERSIONS[dice.choice(dice.handlers)[0] if dice.chance(0.8) else dice.choice([*VERSIONS])])
+    app = dice.choice(VERSIONS[dice.choice(dice.handlers)[0] if dice.chance(0.8) else dice.choice(dice.apps)])
     world.say(f"a worker of {title(app)} starts")
     world.say(f"  it is worker {world.start_worker(app).member}")
 
@@ -102,6 +102,33 @@ def stop_worker(world: World, dice: Dice) -> None:
     worker = dice.one(world.workers)
     world.say(f"worker {worker.member} ends its attempts and stops")
     world.remove_worker(worker, killed=False)
+
+
+@step(1, since=SHOP)
+def abandon_queue(world: World, dice: Dice) -> None:
+    """A queue loses all its workers, while it has jobs and another queue has a worker."""
+    served = {worker.app.name for worker in world.workers}
+    queue = dice.one(run.job.queue for run in world.model.runs("pending") if {run.job.queue} < served)
+    world.say(f"the workers of {queue} end their attempts and stop")
+    for worker in [each for each in world.workers if each.app.name == queue]:
+        world.remove_worker(worker, killed=False)
+
+
+@step(1, since=SHOP)
+def get_busy(world: World, dice: Dice) -> None:
+    dice.one(each for each in world.workers if each not in world.busy)
+    world.busy = dice.sample(world.workers, dice.randint(1, len(world.workers)))
+    world.say(f"the workers {[each.member for each in world.busy]} are busy")
+
+
+@step(2, always=True, since=SHOP)
+def catch_up(world: World, dice: Dice) -> None:
+    """Busy workers take all that has piled up."""
+    dice.one(world.busy)
+    world.say("no worker is busy")
+    world.busy = []
+    work(world, dice)
+    work(world, dice)
 
 
 @step(0.5)

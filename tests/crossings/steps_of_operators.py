@@ -61,7 +61,7 @@ def resume(world: World, job: Job) -> None:
 
 @step(1)
 def update_job(world: World, dice: Dice) -> None:
-    job = dice.one(job for job in living(world) if not job.recurring)
+    job = dice.one(job for job in living(world) if job.customer and not job.recurring)
     args = {"n": next(world.model.numbers), "customer": dice.choice(dice.customers)}
     later = dice.choice((None, None, timedelta(), timedelta(minutes=2)))
     world.say(f"update {job} to {args} in {later}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
@@ -13,7 +14,7 @@ from rota.workers.attempts.attempt import Attempt
 from rota.workers.running.context import RunContext
 from rota.workers.simulated import SimulatedWorker, Trusted
 
-from tests.crossings.apps import START
+from tests.crossings.apps import START, VERSIONS
 from tests.crossings.model import Model, expect
 
 if TYPE_CHECKING:
@@ -44,8 +45,24 @@ class Promise:
     def died(self, run: Run, reason: str) -> None:
         """A run is dead, although the machine has not let it fail."""
 
+    def buried(self, run: Run) -> None:
+        """A run is dead, for whatever reason. The model knows that already."""
+
     def stepped(self) -> None:
         """A step is over."""
+
+
+class ReportingScheduler(SimulatedScheduler):
+    """Reports the consumers of each queue with its heartbeats, as a scheduler with a broker does."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world.client)
+        self._world = world
+
+    def beat(self) -> None:
+        served = [queue for worker in self._world.workers for queue in worker.queues]
+        queues = {queue: {"ready": 0, "consumers": served.count(queue), "capped": False} for queue in VERSIONS}
+        self._run(self._store.beat(self.member, {"queues": queues}))
 
 
 @dataclass(eq=False)
@@ -70,16 +87,22 @@ class Open:
 class World:
     """All parts of a seed.
 
+    consumers: schedulers report which queues have workers.
+    busy: the workers that take no messages for now.
+    staffed: when each queue last got its first worker, or lost its last.
     settled: the scheduler has published all that it can, and nothing has happened since.
     housekept: the time of the latest housekeeping.
     """
 
     place: Sqlite | Postgres
     client: Client
+    consumers: bool
     model: Model = field(default_factory=Model)
     promises: Sequence[Promise] = ()
     scheduler: SimulatedScheduler | None = None
     workers: list[SimulatedWorker] = field(default_factory=list)
+    busy: list[SimulatedWorker] = field(default_factory=list)
+    staffed: dict[str, datetime] = field(default_factory=dict)
     messages: list[Message] = field(default_factory=list)
     attempts: list[Open] = field(default_factory=list)
     settled: bool = False
@@ -119,17 +142,28 @@ class World:
     # Members.
 
     def start_scheduler(self) -> None:
-        self.scheduler = SimulatedScheduler(self.client)
+        self.scheduler = ReportingScheduler(self) if self.consumers else SimulatedScheduler(self.client)
         self.wait(timedelta(minutes=1))
 
     def start_worker(self, app: App) -> SimulatedWorker:
+        self._note_staff(app)
         self.workers.append(SimulatedWorker(self.client, app, pools=self.place.pools))
         self.model.apps.append(app)
+        if self.consumers and self.scheduler is not None:
+            self.scheduler.beat()
         return self.workers[-1]
+
+    def serves(self, queue: str) -> bool:
+        return any(queue in worker.queues for worker in self.workers)
+
+    def _note_staff(self, app: App) -> None:
+        if not self.serves(app.name):
+            self.staffed[app.name] = self.now
 
     def remove_worker(self, worker: SimulatedWorker, *, killed: bool) -> None:
         """Stops or kills a worker. The broker delivers the messages of a killed worker's attempts again."""
         self.workers.remove(worker)
+        self._note_staff(worker.app)
         for lost in [each for each in self.attempts if each.worker is worker]:
             if not killed:
                 self.end(lost, None)
@@ -167,7 +201,8 @@ class World:
 
     def takers(self, message: Message) -> list[SimulatedWorker]:
         """The workers that can get a message now."""
-        return [each for each in self.workers if message.dispatch.queue in each.queues and message.visible <= self.now]
+        free = (each for each in self.workers if each not in self.busy)
+        return [each for each in free if message.dispatch.queue in each.queues and message.visible <= self.now]
 
     def deliver(self, message: Message, worker: SimulatedWorker) -> None:
         """A worker gets a message. The attempt stays open, unless its handler refuses the arguments."""
@@ -187,7 +222,7 @@ class World:
         run.state = "running"
         self.attempts.append(Open(worker, attempt, message))
         try:
-            RunContext(attempt, self.place.pools, Trusted()).call()
+            copy_context().run(RunContext(attempt, self.place.pools, Trusted()).call)
         except Exception as error:  # noqa: BLE001 - `judge` decides
             run.refused.append(self.now)
             self.end(self.attempts[-1], error, wanted=False)
@@ -209,6 +244,8 @@ class World:
         else:
             expect(end.kind != "cancelled" or run.last, f"{run} is cancelled, but nobody has asked for that")
             run.state = "cancelled" if run.last and end.kind == "dead" and not self._dead(run) else end.kind
+        if run.state == "dead":
+            self.tell("buried", run)
         if isinstance(error, RetryAfter) and error.limit and (limit := attempt.attempt.handler.limit):
             scope = limit.name, run.job.args["customer"] if error.limit == "key" else None
             self.model.pause(scope, self.now + timedelta(seconds=error.seconds))
@@ -226,3 +263,4 @@ class World:
                 self.say(f"  {RunKey(run.job.name, row['scheduled_for'])} is dead: {row['reason']}")
                 self.tell("died", run, row["reason"])
                 run.state = "dead"
+                self.tell("buried", run)

@@ -1,0 +1,103 @@
+"""`on_dead`: the steps that let runs die and loops go on, and what it promises."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from rota import NoRetry
+from rota.workers.running.context import RunContext
+from rota.workers.simulated import Trusted
+
+from tests.crossings.apps import VERSIONS
+from tests.crossings.dice import SHOP, step
+from tests.crossings.model import HISTORY, Job, expect
+from tests.crossings.steps_of_members import work
+from tests.crossings.world import Promise
+
+if TYPE_CHECKING:
+    from rota import App
+
+    from tests.crossings.dice import Dice
+    from tests.crossings.model import Run
+    from tests.crossings.world import World
+
+
+@step(4, always=True, since=SHOP)
+def die(world: World, dice: Dice) -> None:
+    attempt = dice.one(each for each in world.attempts if each.message.run.job.queue == "shop")
+    world.say("an attempt fails")
+    world.end(attempt, NoRetry("never"))
+
+
+@step(8, always=True, since=SHOP)
+def go_on(world: World, dice: Dice) -> None:
+    """A round of a loop, or the `on_dead` of one, succeeds and stores the next round."""
+    attempt = dice.one(each for each in world.attempts if each.message.run.job.handler in {"poll", "restart"})
+    run, number = attempt.message.run, next(world.model.numbers)
+    args = {"n": number, "customer": dice.choice(dice.customers)}
+    job = Job("", f"job-{number}", "shop", "poll", args, world.now, run.job.tenant, stems=run.job.bequest)
+    world.say(f"{job} follows {run}")
+    RunContext(attempt.attempt, world.place.pools, Trusted()).follow(attempt.worker.app.handlers["poll"].call(**args))
+    job.id = attempt.attempt.pending.jobs[-1].id
+    world.end(attempt, None)
+    _note(world, job)
+
+
+@step(1, since=SHOP)
+def drop_handler(world: World, dice: Dice) -> None:
+    """A deploy drops a handler that has jobs. These die after an hour."""
+    dice.one(run for run in world.model.runs("pending") if run.job.handler == "charge")
+    old = dice.one(filter(None, [[each for each in world.workers if each.app.name == "shop"]]))
+    world.say(f"worker {world.start_worker(VERSIONS['shop'][2]).member} of shop v2 replaces the others")
+    for worker in old:
+        world.remove_worker(worker, killed=False)
+    work(world, dice)
+    world.tell("stepped")
+    world.say("2 hours pass")
+    world.wait(timedelta(hours=2))
+    work(world, dice)
+
+
+def _note(world: World, job: Job) -> None:
+    world.model.jobs[job.id] = job
+    job.run().due = world.now
+
+
+class EachDeathIsHeardOfOnce(Promise):
+    """A death stores one job for the right `on_dead`. None if it stems from another death, and nothing has succeeded since."""
+
+    def buried(self, run: Run) -> None:
+        rows = [row for row in self.world.client.jobs(queue="shop") if row["id"] not in self.model.jobs]
+        rows = [row for row in rows if _tells_of(row["args"]["dead"], run)]
+        heard, right = [row["handler"] for row in rows], self._listeners(run)
+        expect(len(heard) < 2 and (heard or [None])[0] in right, f"{heard} hear that {run} is dead, not one of {right}")
+        for row in rows:
+            dead, name = row["args"]["dead"], f"job-{next(self.model.numbers)}"
+            expect(dead["args"] == run.job.args, f"{heard} hear that {run} has died with {dead['args']}")
+            self.world.say(f"  {name} tells {row['handler']} of it")
+            job = Job(row["id"], name, "shop", row["handler"], row["args"], self.world.now, run.job.tenant, stems=run)
+            _note(self.world, job)
+
+    def _listeners(self, run: Run) -> set[str | None]:
+        """The handlers of which one has to hear of a death. None stands for silence."""
+        job = run.job
+        live = [app for app in self.model.apps if app.name == job.queue]
+        killed = [self.model.gone[-1]] if run.losses and self.model.gone[-1].name == job.queue else []
+        right = {each for apps in (live, live + killed) if apps for each in _declared(apps, job.handler)}
+        if job.stems is None or (cause := job.stems.job.run(job.stems.tick)).state == "succeeded":
+            return right
+        forgotten = cause.ended and cause.job.submitted < self.world.now - HISTORY
+        return {None, *right} if forgotten else {None}
+
+
+def _declared(apps: list[App], name: str) -> set[str | None]:
+    """The handler's own `on_dead`, or else the app's."""
+    own = {app.handlers[name].on_dead.name for app in apps if name in app.handlers and app.handlers[name].on_dead}
+    of_app = {app.dead_handler.name for app in apps if app.dead_handler}
+    return own or of_app or {None}
+
+
+def _tells_of(dead: dict[str, str], run: Run) -> bool:
+    same_tick = not run.tick or datetime.fromisoformat(dead["scheduled_for"]) == datetime.fromisoformat(run.tick)
+    return dead["job_id"] == run.job.id and same_tick
