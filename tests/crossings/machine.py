@@ -40,6 +40,7 @@ PROMISES = (
     promises.OldDataNeverWins,
     promises.NothingPausedRuns,
     promises.NoLimitIsExceeded,
+    promises.RatesHoldBetweenStarts,
     promises.BreakersJudgeTheService,
     causes.RunsWaitForACause,
 )

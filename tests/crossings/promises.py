@@ -147,6 +147,31 @@ class NoLimitIsExceeded(Promise):
                     expect(starts <= most, f"{starts} runs began since {at}, but {rule} is {rule.rate * 60:g}/m")
 
 
+class RatesHoldBetweenStarts(Promise):
+    """Runs that were published under a rate begin that far apart, however long their messages have waited."""
+
+    EARLY = 0.03
+    """The seconds by which a start may be ahead."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._rates: dict[Run, set[tuple[Scope, float]]] = {}
+        self._latest: dict[tuple[Scope, float], datetime] = {}
+
+    def _rates_of(self, run: Run) -> set[tuple[Scope, float]]:
+        return {(rule.scope, rule.rate) for rule in self.model.rules(run.job) if rule.rate}
+
+    def published(self, run: Run) -> None:
+        self._rates[run] = self._rates_of(run)
+
+    def began(self, run: Run, attempt: Attempt) -> None:
+        for scope, rate in self._rates.get(run, set()) & self._rates_of(run):
+            if latest := self._latest.get((scope, rate)):
+                gap = (self.world.now - latest).total_seconds()
+                expect(gap >= 1 / rate - self.EARLY, f"{run} began {gap} s after another, but {scope} has {rate * 60:g}/m")
+            self._latest[scope, rate] = self.world.now
+
+
 class BreakersJudgeTheService(Promise):
     """A closed breaker opens only after enough faults among the recent attempts of all workers. A quiet hour closes it."""
 
