@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
     from tests.crossings.dice import Dice
     from tests.crossings.model import Run
-    from tests.crossings.world import World
+    from tests.crossings.world import Open, World
+
+LOOP = ("poll", "restart")
 
 
 @step(4, always=True, since=SHOP)
@@ -30,10 +32,27 @@ def die(world: World, dice: Dice) -> None:
     world.end(attempt, NoRetry("never"))
 
 
-@step(8, always=True, since=SHOP)
-def go_on(world: World, dice: Dice) -> None:
-    """A round of a loop, or the `on_dead` of one, succeeds and stores the next round."""
-    attempt = dice.one(each for each in world.attempts if each.message.run.job.handler in {"poll", "restart"})
+@step(6, always=True, since=SHOP)
+def loop(world: World, dice: Dice) -> None:
+    """A loop makes a few rounds, if nothing holds them. Each one stores the next, or dies and is restarted by its `on_dead`."""
+    attempt = dice.one(each for each in world.attempts if each.message.run.job.handler in LOOP)
+    for _ in range(dice.randint(1, 6)):
+        before = set(world.model.jobs)
+        if dice.chance(0.4 if attempt.message.run.job.handler == "poll" else 0.1):
+            world.say("a loop fails")
+            world.end(attempt, NoRetry("never"))
+        else:
+            _go_on(world, dice, attempt)
+        new = world.model.jobs.keys() - before
+        world.tell("stepped")
+        work(world, dice)
+        world.tell("stepped")
+        attempt = next((each for each in world.attempts if each.message.run.job.id in new), None)
+        if attempt is None or attempt.message.run.job.handler not in LOOP:
+            return
+
+
+def _go_on(world: World, dice: Dice, attempt: Open) -> None:
     run, number = attempt.message.run, next(world.model.numbers)
     args = {"n": number, "customer": dice.choice(dice.customers)}
     job = Job("", f"job-{number}", "shop", "poll", args, world.now, run.job.tenant, stems=run.job.bequest)

@@ -104,14 +104,26 @@ def stop_worker(world: World, dice: Dice) -> None:
     world.remove_worker(worker, killed=False)
 
 
-@step(1, since=SHOP)
+@step(2, always=True, since=SHOP)
+def serve_queue(world: World, dice: Dice) -> None:
+    """A queue with jobs gets its first worker."""
+    queue = dice.one(run.job.queue for run in world.model.runs("pending") if not world.serves(run.job.queue))
+    app = dice.choice(VERSIONS[queue])
+    world.say(f"worker {world.start_worker(app).member} of {title(app)} starts")
+
+
+@step(1, always=True, since=SHOP)
 def abandon_queue(world: World, dice: Dice) -> None:
-    """A queue loses all its workers, while it has jobs and another queue has a worker."""
+    """A queue loses all its workers, while it has jobs and another queue has a worker. The scheduler goes on."""
     served = {worker.app.name for worker in world.workers}
     queue = dice.one(run.job.queue for run in world.model.runs("pending") if {run.job.queue} < served)
     world.say(f"the workers of {queue} end their attempts and stop")
     for worker in [each for each in world.workers if each.app.name == queue]:
         world.remove_worker(worker, killed=False)
+    world.publish()
+    world.tell("stepped")
+    seconds_pass(world, dice)
+    world.publish()
 
 
 @step(1, since=SHOP)
