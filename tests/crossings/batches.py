@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -10,12 +11,14 @@ from rota import JobRef, NotFound, Submission, after
 from rota.workers.running.context import RunContext
 from rota.workers.simulated import Trusted
 
-from tests.crossings.dice import DEPTH, step
+from tests.crossings.dice import DEPTH, SHOP, Impossible, step
 from tests.crossings.model import FAILED, HISTORY, expect
 from tests.crossings.steps_of_programs import delay, draft, note
 from tests.crossings.world import Promise
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rota.workers.attempts.attempt import Attempt
 
     from tests.crossings.dice import Dice
@@ -158,6 +161,40 @@ def cancel_with_members(world: World, dice: Dice) -> None:
             each.cancel()
 
 
+@step(1, since=SHOP)
+def pause_with_members(world: World, dice: Dice) -> None:
+    """Pauses a batch while a member may add another and the scheduler claims, and resumes it.
+
+    Leaves out batches with a published run that waits, or with steps that no longer wait: the pause may or may not reach these.
+    """
+
+    def clear(job: Job) -> bool:
+        below = _below(job, _is_waiting)
+        published = any(each.run().published and each.run().state == "pending" for each in below)
+        return not published and all(each.run().ended or each in below for each in _below(job, lambda _: True))
+
+    def note_pause(*, paused: bool) -> None:
+        for each in (job, *_below(job, _is_waiting)):
+            each.paused = paused and not each.run().published
+
+    world.publish()
+    world.tell("stepped")
+    job = dice.one(job for job in world.model.jobs.values() if _is_waiting(job) and clear(job))
+    world.say(f"pause {job} with its members")
+    world.client.pause(job.id, members=True)
+    note_pause(paused=True)
+    with suppress(Impossible):
+        add_member(world, dice)
+    note_pause(paused=True)
+    world.wait(timedelta(seconds=2))
+    world.publish()
+    world.tell("stepped")
+    world.say(f"resume {job}")
+    world.tick()
+    world.client.resume(job.id)
+    note_pause(paused=False)
+
+
 @step(1, since=SINCE)
 def discard_dead(world: World, dice: Dice) -> None:
     discard(world, dice.one(world.model.runs("dead")))
@@ -167,6 +204,16 @@ def discard(world: World, run: Run) -> None:
     world.say(f"discard {run}")
     world.client.discard(run.job.id + (run.tick and f"@{run.tick}"))
     run.state = "discarded"
+
+
+def _is_waiting(job: Job) -> bool:
+    return job.waits and job.alive
+
+
+def _below(job: Job, through: Callable[[Job], bool]) -> list[Job]:
+    """The members of a job, and those below the members that `through` accepts. Each appears once."""
+    deeper = (each for member in job.needs if through(member) for each in _below(member, through))
+    return list(dict.fromkeys([*job.needs, *deeper]))
 
 
 class JobsWaitForTheirMembers(Promise):
@@ -228,14 +275,21 @@ class JobsWaitForTheirMembers(Promise):
             expect(not self.world.settled, f"{job} still waits for its members")
 
     def _check_explanation(self, job: Job) -> None:
-        """Once for each state of the members, `explain` has to count those that are left, and to name a dead one."""
+        """Once for each state of the members, `explain` has to count those that are left at all depths, and to name a dead one.
+
+        The members of a step that no longer waits may count or not.
+        """
         states = ["alive" if each.alive else each.run().state for each in job.needs]
         if states == job.explained or not self.world.settled:
             return
         job.explained = states
-        dead = [each for each in job.awaited if each.run().state == "dead"]
+        strict = [] if job.regardless else _below(job, lambda step: _is_waiting(step) and not step.regardless)
+        dead = [each for each in strict if each.run().state == "dead"]
+        least, most = _below(job, _is_waiting), _below(job, lambda _: True)
         reasons = {each.code: each for each in reversed(self.world.client.explain(job.id))}  # its own come first
         reason = reasons.get("dead_member" if dead else "needs")
         said = f"the members of {job} are {states}, but explain says {reasons}"
-        expect(reason and re.search(rf"waits for {len(job.awaited)} of {len(states)} job", reason.text), said)
+        counts = reason and re.search(r"waits for (\d+) of (\d+) job", reason.text)
+        expect(counts and len(least) <= int(counts[2]) <= len(most), said)
+        expect(sum(m.alive for m in least) <= int(counts[1]) - len(dead) <= sum(m.alive for m in most), said)
         expect(len(dead) != 1 or reason.remedy == f"rota redrive {dead[0].id}", said)

@@ -95,7 +95,7 @@ class RunsWaitForACause(Promise):
             "published": any(message.run is run for message in world.messages),
             "deferred": run.refused and run.refused[-1] + DEFERRED > now,
             "members": job.waits,
-            "dead member": job.waits and any(member.run().state == "dead" for member in job.awaited),
+            "dead member": any(member.run().state == "dead" for member in _below(job)),
             "expired": job.may_expire(now),
             "replaces": any(old.run().state == "running" for old in job.replaces),
         }
