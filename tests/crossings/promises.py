@@ -168,7 +168,9 @@ class RatesHoldBetweenStarts(Promise):
         for scope, rate in self._rates.get(run, set()) & self._rates_of(run):
             if latest := self._latest.get((scope, rate)):
                 gap = (self.world.now - latest).total_seconds()
-                expect(gap >= 1 / rate - self.EARLY, f"{run} began {gap} s after another, but {scope} has {rate * 60:g}/m")
+                expect(
+                    gap >= 1 / rate - self.EARLY, f"{run} began {gap} s after another, but {scope} has {rate * 60:g}/m"
+                )
             self._latest[scope, rate] = self.world.now
 
 

@@ -1500,4 +1500,28 @@ MUTATIONS = (
         (Edit("sched/client/write_methods.py", "if edited.dropped:", "if False:"),),
         (f"{CROSSINGS}[400104]",),
     ),
+    Mutation(
+        "crossing-removed-on-dead-hides-the-death",
+        0,
+        (Edit("sched/model/limits/declarations.py", 'if own and own["handler"] in handlers', "if own"),),
+        (f"{CROSSINGS}[500020]",),
+    ),
+    Mutation(
+        "crossing-restarted-loop-dies-in-silence",
+        0,
+        (Edit("sched/store/sql/redrive.py", "recovered = bool(named) and", "recovered = False and"),),
+        (f"{CROSSINGS}[500021]",),
+    ),
+    Mutation(
+        "crossing-queue-without-workers-keeps-its-slots",
+        0,
+        (Edit("sched/store/common/limits/find_turns.py", "known.in_the_way(slots, heads, limits, now)", "[]"),),
+        (f"{CROSSINGS}[500017]",),
+    ),
+    Mutation(
+        "crossing-rate-counts-only-publishes",
+        0,
+        (Edit("sched/store/sql/begin_and_end.py", "if run.limits and store.paces}", "if False}"),),
+        (f"{CROSSINGS}[500011]",),
+    ),
 )
