@@ -36,7 +36,8 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
     repeats, quick = config.getoption("repeats"), config.getoption("quick")
 
     def wanted(item: pytest.Item) -> bool:
-        if repeats != "too" and bool(item.get_closest_marker("repeat")) != (repeats == "only"):
+        named = item.nodeid.endswith("]") and item.nodeid in config.args  # as a mutation names its seed
+        if repeats != "too" and not named and bool(item.get_closest_marker("repeat")) != (repeats == "only"):
             return False
         return is_quick(item) or not quick
 

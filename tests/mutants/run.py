@@ -4,7 +4,8 @@
 
 The checkout is never changed. Instead, the tests import the package from a temporary folder with links to its files, and each
 mutation replaces a link by a modified copy. Child processes of tests run the installed package without the mutation, so only
-tests that stay in one process can detect a mutation. As in `make test`, the tests marked `repeat` are left out.
+tests that stay in one process can detect a mutation. As in `make test`, the tests marked `repeat` are left out,
+unless a mutation names one with its parameters.
 
 The exit status is 1 if a mutation survives or no longer applies, or if its tests fail without it. The last line of output is
 one JSON object.
