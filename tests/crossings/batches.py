@@ -225,6 +225,9 @@ class JobsWaitForTheirMembers(Promise):
     def published(self, run: Run) -> None:
         if run.job.waits:
             self._note_expiries()
+            for member in () if run.job.may_run else reversed(_below(run.job, _is_waiting)):
+                if _is_waiting(member):  # the same claim may have cancelled it
+                    self._check(member)
             self._release(run.job)
 
     def began(self, run: Run, attempt: Attempt) -> None:

@@ -1408,7 +1408,7 @@ MUTATIONS = (
         (
             Edit(
                 "sched/store/common/limits/find_turns.py",
-                "idle = known.in_the_way(slots, heads, limits, now)",
+                "idle = known.in_the_way(slots, held, limits, now)",
                 "idle = []",
             ),
         ),
@@ -1515,7 +1515,7 @@ MUTATIONS = (
     Mutation(
         "crossing-queue-without-workers-keeps-its-slots",
         0,
-        (Edit("sched/store/common/limits/find_turns.py", "known.in_the_way(slots, heads, limits, now)", "[]"),),
+        (Edit("sched/store/common/limits/find_turns.py", "known.in_the_way(slots, held, limits, now)", "[]"),),
         (f"{CROSSINGS}[500017]",),
     ),
     Mutation(

@@ -152,7 +152,7 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
     if not sections:
         return Turns({}, {}, AGAIN)
     limits = yield from limits_of(store, (section.known[0] for section in sections))
-    slots = yield from _slots(store, marks.queues, [section.known[0] for section in sections], limits, now, dry=dry)
+    slots = yield from _slots(store, marks.queues, sections, limits, now, dry=dry)
     sections = [section for section in sections if queue_in(section.known[0]) not in marks.queues.yielding]
     heads = [section.known[0] for section in sections]
     gauges = measure(limits, slots, [HeldGroup(head, 1, NEVER) for head in heads], now)
@@ -204,18 +204,20 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
 def _slots(  # noqa: PLR0913 - a part of a look
     store: Looking,
     known: SharedQueues,
-    heads: list[str],
+    sections: Sequence[_Section],
     limits: Mapping[str, StoredLimit],
     now: datetime,
     *,
     dry: bool,
 ) -> Steps[list[Slot]]:
     """The slots that are taken. A queue without workers gives back those for which other queues wait."""
-    slots = yield from store.occupied()
+    slots, heads = (yield from store.occupied()), [section.known[0] for section in sections]
     if len({*map(queue_in, heads), *(queue_in(slot.limits) for slot in slots)}) < 2 and not known.yielding:
         return slots
     yield from known.refresh(store, now)
-    idle = known.in_the_way(slots, heads, limits, now)
+    held = [gates for section in sections for gates in section.known] if known.unserved else []
+    limits = yield from limits_of(store, held, limits)  # later groups can have other tenants than the first
+    idle = known.in_the_way(slots, held, limits, now)
     known.yielding.update(queue_in(slot.limits) for slot in idle)
     if not idle or dry:
         return [slot for slot in slots if slot not in idle]
