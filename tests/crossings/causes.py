@@ -77,7 +77,12 @@ class RunsWaitForACause(Promise):
         expect(not codes & {"succeeded", "running", "dead", "cancelled", "unknown"}, said)
         for code in codes & CAUSES.keys():
             expect(causes & CAUSES[code], f"{said}, but {code} is not true")
-        if self.world.settled and not causes & {"paused", "queue paused", "no worker", "new worker", "replaces"}:
+        idle = self._slots() != self.world.messages  # these keep their slots until another run can start
+        if (
+            self.world.settled
+            and not idle
+            and not causes & {"paused", "queue paused", "no worker", "new worker", "replaces"}
+        ):
             expect({f"limit {name}" for name in limits} <= causes, f"{said}, but the limit has room")
         if not causes & {"published", "deferred", "not due", "members"}:
             for cause, code in (("paused", "paused"), ("queue paused", "paused"), ("no scheduler", "no_scheduler")):
