@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339, shifted
@@ -34,6 +35,13 @@ def first_due(schedule: Schedule, job_id: str, now: datetime) -> tuple[datetime,
     return first, due_time(schedule, job_id, first, first), zone_mark(schedule, first)
 
 
+@lru_cache(maxsize=2048)
+def _parsed(schedule: str) -> Schedule:
+    """Many jobs share a schedule, and checking it takes longer than planning its tick."""
+    return Schedule.from_json(json.loads(schedule))
+
+
+@lru_cache(maxsize=2048)
 def takes_turns(schedule: str | None) -> bool:
     """Whether the ticks of a stored schedule depend on its live runs."""
     try:
@@ -139,7 +147,7 @@ class TickPlan:
 
     def _add(self, due: Due, live: int, beside: Beside | None) -> None:
         cursor = datetime.fromisoformat(due.cursor)
-        schedule = Schedule.from_json(json.loads(due.schedule))
+        schedule = _parsed(due.schedule)
         stored, cursor = cursor, by_current_rules(schedule, cursor, due.zone_data, self.now)
         if stored != cursor > self.now:  # newer zone rules have moved the tick into the future
             later = due_time(schedule, due.job_id, cursor, cursor)
@@ -166,7 +174,7 @@ class TickPlan:
         waiting: the ticks that become held runs.
         """
         mark = None if step.next is None else zone_mark(schedule, step.next)
-        self.fired += [Fire(job_id, *run, waits=run.at in waiting) for run in step.runs]
+        self.fired += [Fire(job_id, *run, run.at in waiting) for run in step.runs]
         self.skipped += [Skip(job_id, each.first, each.text()) for each in step.skipped]
         if step.next is None or step.due is None:
             self.over.append(job_id)

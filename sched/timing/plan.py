@@ -114,6 +114,20 @@ def advance(  # noqa: PLR0913 - the state of the job
     The new cursor is usually due after now. But if more ticks have to run than one claim may take, the cursor is the first of the
     remaining ticks, and it is due now. With `overlap="wait"`, a claim takes one.
     """
+    following = next_tick(schedule, cursor, cursor)
+    if not live and (left is None or left > 1) and following is not None and following > now:
+        # Nearly every claim finds one tick, on time. The policies have nothing to decide then, and would take five times as long.
+        lateness = now - cursor - jitter_of(schedule, job_id, cursor, following)
+        if lateness.total_seconds() <= (GRACE if schedule.grace is None else schedule.grace):
+            run = NewRun(cursor, catchup=False, missed=missed)
+            return Advance((run,), (), following, due_time(schedule, job_id, following, cursor), 0)
+    return by_policies(schedule, job_id, cursor, now, live=live, left=left, missed=missed)
+
+
+def by_policies(  # noqa: PLR0913 - the state of the job
+    schedule: Schedule, job_id: str, cursor: datetime, now: datetime, *, live: int, left: int | None, missed: int | None
+) -> Advance:
+    """`advance` for any state of a job."""
     backlog, following = _due(schedule, job_id, cursor, now)
     last = backlog.last()
     lateness = now - due_time(schedule, job_id, last, cursor)
@@ -190,7 +204,7 @@ def sum_missed(one: int | None, other: int | None) -> int | None:
 
 def due_time(schedule: Schedule, job_id: str, tick: datetime, anchor: datetime) -> datetime:
     """Returns when a tick is due: its nominal time plus its jitter. `anchor` is the same as for `next_tick`."""
-    return tick + jitter_of(schedule, job_id, tick, next_tick(schedule, tick, anchor))
+    return tick + jitter_of(schedule, job_id, tick, next_tick(schedule, tick, anchor)) if schedule.jitter else tick
 
 
 def _due(schedule: Schedule, job_id: str, cursor: datetime, now: datetime) -> tuple[Backlog, datetime | None]:

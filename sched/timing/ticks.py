@@ -130,6 +130,7 @@ class _Rule(NamedTuple):
     without: frozenset[date]
 
 
+@lru_cache(maxsize=2048)
 def _rule(schedule: Schedule) -> _Rule:
     assert schedule.cron is not None
     without = frozenset(map(date.fromisoformat, schedule.exclude))
@@ -162,7 +163,7 @@ def first_tick(schedule: Schedule, now: datetime, anchor: datetime | None = None
 def jitter_of(schedule: Schedule, job_id: str, tick: datetime, following: datetime | None) -> timedelta:
     """Returns the delay between a tick and its due time. It depends only on the job and the tick, and ends before `following`."""
     bound = schedule.jitter
-    if following is not None:
+    if bound and following is not None:
         bound = min(bound, (following - tick).total_seconds())
     if bound <= 0:
         return timedelta(0)

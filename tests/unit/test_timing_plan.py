@@ -11,7 +11,7 @@ from typing import get_args
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from rota.sched.timing.plan import PER_CLAIM, advance
+from rota.sched.timing.plan import PER_CLAIM, advance, by_policies
 from rota.sched.timing.policies import MISFIRE, Overlap
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import fires, first_tick, jitter_of, next_tick
@@ -124,6 +124,15 @@ def test_each_policy_runs_the_expected_ticks_after_an_outage(policy, ran, skippe
     assert [(tick - START) // MINUTE for tick in plan.fire] == ran
     assert [skip.text().split(": ")[1].split(" from")[0] for skip in plan.skipped] == skipped
     assert plan.next == plan.due == START + 11 * MINUTE
+
+
+@given(BASES, POLICIES, st.floats(0, 130), st.sampled_from([None, 1, 2]), st.sampled_from([0, 3, None]))
+@settings(max_examples=300)
+def test_the_short_way_for_a_tick_on_time_gives_what_the_policies_give(base, policy, late, left, missed):
+    schedule = Schedule(**base, **policy)
+    cursor = first_tick(schedule, START)
+    state = (schedule, "job", cursor, cursor + timedelta(seconds=late))
+    assert advance(*state, live=0, left=left, missed=missed) == by_policies(*state, live=0, left=left, missed=missed)
 
 
 def test_the_docs_describe_each_misfire_policy():

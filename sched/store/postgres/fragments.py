@@ -42,6 +42,12 @@ def quoted(values: Iterable[str]) -> str:
     return array(f'"{value}"' for value in escaped)
 
 
+def repeating(values: Sequence[object]) -> str:
+    """Like `array`, for times, numbers, short texts and None. Most values of a batch are equal, so each is formatted once."""
+    texts = {value: "null" if value is None else quoted([str(value)])[1:-1] for value in set(values)}
+    return text_array(map(texts.__getitem__, values))
+
+
 def sparse(values: Sequence[object]) -> list[object] | None:
     """An array parameter for values that are usually all None. `unnest` pads the shorter array with nulls."""
     return None if values.count(None) == len(values) else list(values)

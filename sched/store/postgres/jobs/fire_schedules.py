@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import time
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Superseded
 from rota.sched.model.attempts import Dispatch
@@ -34,7 +34,9 @@ from rota.sched.store.postgres.fragments import (
     gates,
     only_alone,
     quoted,
+    repeating,
     state_that,
+    text_array,
     tick,
 )
 from rota.sched.store.postgres.jobs.admission import admit
@@ -201,7 +203,7 @@ def _due(me: SchedulerState, walk: Walk, limit: int) -> Steps[tuple[TickPlan, li
     jobs, plan = [Due(*job) for _queue, _due_at, _held, *job in rows], TickPlan(now)
     live: dict[str, tuple[int, Beside | None]] = {}
     if taking_turns := [job.job_id for job in jobs if takes_turns(job.schedule)]:
-        for job_id, own, backfilled, since in (yield Query(ALIVE_JOBS, {"ids": taking_turns})):
+        for job_id, own, backfilled, since in (yield Query(ALIVE_JOBS, {"ids": text_array(taking_turns)})):
             live[job_id] = own, Beside(since) if backfilled else None
     for job in jobs:
         own, beside = live.get(job.job_id, (0, None))
@@ -223,9 +225,9 @@ def _cancel_replaced(plan: TickPlan) -> Steps[int]:
     return ended
 
 
-def _arrays(plan: TickPlan) -> dict[str, list[Any]]:
+def _arrays(plan: TickPlan) -> dict[str, str]:
     """The parameters of ADVANCE, sorted by key so that concurrent claims lock rows in the same order."""
-    params: dict[str, list[Any]] = {"over_ids": plan.over, "held_ids": plan.held}
+    params = {"over_ids": text_array(plan.over), "held_ids": text_array(plan.held)}
     for names, rows in (
         ("fire_ids fire_at fire_catchup fire_missed fire_waits", plan.fired),
         ("skip_ids skip_at skip_reasons", plan.skipped),
@@ -233,7 +235,8 @@ def _arrays(plan: TickPlan) -> dict[str, list[Any]]:
         ("broken_ids broken_reasons", plan.broken),
     ):
         values = list(zip(*sorted(rows, key=itemgetter(0, 1)), strict=True))
-        params |= {name: list(values[n]) if rows else [] for n, name in enumerate(names.split())}
+        for n, name in enumerate(names.split()):
+            params[name] = (repeating if n else text_array)(values[n] if rows else ())
     return params
 
 
