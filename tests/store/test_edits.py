@@ -93,7 +93,7 @@ async def test_each_tick_runs_once_despite_changes_at_any_time(year, seed):
 
 @pytest.mark.parametrize("overlap", ["skip", "wait", "cancel_other"])
 async def test_changes_neither_lose_a_tick_nor_make_runs_overlap(year, overlap):
-    """Without `union all select '{JOB}' || {job_id}` in `gates` (sched/store/postgres/fragments.py) a tick that waits for its jitter overlaps a live run."""
+    """Without the gate of the job in `gates` (sched/store/postgres/fragments.py) a tick that waits for its jitter overlaps a live run."""
     draw = random.Random(overlap)
 
     def hold(_):

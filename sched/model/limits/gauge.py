@@ -69,6 +69,17 @@ class Gauge:
         pause = max(self.circuits[scope].wait() for scope in scopes if scope in self.circuits)
         return pause or max(self._wait(queue, scope) for scope in scopes)
 
+    def room(self) -> int:
+        """The number of runs that may start now, whatever their keys. 0 if the state would have to count them."""
+        if self.circuits[None].wait() or SWEPT in self.state or self._rule.get("breaker"):
+            return 0
+        each, keys = self.limit.code.get("each") or {}, self.limit.own.get("keys", {}).values()
+        if any(rule.get("rate") for rule in (self._rule, each, *keys)):
+            return 0
+        fullest = max((used for scope, used in self.used.items() if scope is not None), default=0)
+        taken = [(self._rule, self.used[None]), *((rule, fullest) for rule in (each, *keys))]
+        return min((rule["running"] - used for rule, used in taken if rule.get("running") is not None), default=2**31)
+
     def _rules(self, scope: str | None) -> Mapping[str, Any]:
         return self._rule if scope is None else self.limit.rule(scope)
 

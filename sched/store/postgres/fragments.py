@@ -142,11 +142,11 @@ NO_OWN_RUN = "not exists (select from rota.run r where r.job_id = j.id and r.bac
 """SQL that is true if schedule `j` has no live runs, except backfilled ones."""
 
 
-def covers(run: str) -> str:
+def covers(run: str, *, tenant: bool = True) -> str:
     """SQL that is true if limit `l` applies to a run or job. The primary keys of `handler` and `limits` find these limits."""
     declared = "jsonb_array_elements(coalesce(h.declarations, jsonb_build_array(h.options))) #>> '{limit,name}'"
-    return f"""(l.name = any(array(select {declared} from rota.handler h where h.name = {run}.handler)
-        || array['queue:' || {run}.queue, 'tenant:' || {run}.tenant])
+    places = f"'queue:' || {run}.queue" + f", 'tenant:' || {run}.tenant" * tenant
+    return f"""(l.name = any(array(select {declared} from rota.handler h where h.name = {run}.handler) || array[{places}])
       and (strpos(l.name, ':') > 0
         or {run}.handler = any(l.handlers) and (l.code -> 'except' -> {run}.handler ? {run}.queue) is not true))"""
 
@@ -158,28 +158,58 @@ def stored_key(text: str) -> str:
           || '~' || left(encode(sha256(convert_to({text}, 'UTF8')), 'base64'), {DIGEST}) end"""
 
 
+def _keyed_by(run: str) -> str:
+    """SQL for the columns of limit `l` that decide about the key of a run or job."""
+    own = f"l.code -> 'keyed' -> {run}.handler"
+    return f"l.name, coalesce({own} ->> 'key', l.key) as argument, {own} ->> 'default' as fallback"
+
+
+def _keys(run: str, limits: str, result: str) -> str:
+    """SQL with a row for each of these `limits`, which have the columns of `_keyed_by`. `result` has {key} for the run's key."""
+    text = f"""case when k.argument = 'tenant' then {run}.tenant when {run}.args ? k.argument then {run}.args ->> k.argument
+      else k.fallback end"""
+    return f"""select {result.format(key=stored_key("k.text"))}
+      from (select k.name, coalesce({text}, '') as text from ({limits}) k offset 0) k"""
+
+
 def key_of(run: str) -> str:
     """SQL for the key that a run or job has in limit `l`."""
-    own = f"l.code -> 'keyed' -> {run}.handler"
-    text = f"""case when k.name = 'tenant' then {run}.tenant when {run}.args ? k.name then {run}.args ->> k.name
-      else {own} ->> 'default' end"""
-    return f"""(select {stored_key("k.text")} from (
-      select coalesce({text}, '') as text from (select coalesce({own} ->> 'key', l.key) as name) k offset 0) k)"""
+    return f"({_keys(run, f'select {_keyed_by(run)}', '{key}')})"
 
 
-def gates(run: str, job_id: str, alone: str, limited: str = "exists (select from rota.limits)") -> str:
+def _limits_of(run: str) -> str:
+    """SQL for the limits of the handler and the queue of a run or job, in the order of its gates."""
+    return f"""select {_keyed_by(run)} from rota.limits l where {covers(run, tenant=False)}
+      order by strpos(l.name, ':') > 0, l.name collate "C\""""
+
+
+def kinds(rows: str) -> str:
+    """SQL for the CTE `kinds`: the limits of each queue and handler in `rows`. Reading them for each row would double its cost."""
+    return f"""kinds as materialized (
+  select x.*, l.* from (select distinct queue, handler from {rows} where exists (select from rota.limits)) x
+  cross join lateral ({_limits_of("x")}) l
+)"""
+
+
+def tenant_limit(run: str) -> str:
+    """SQL for the name of the limit of a run's tenant. Null if there is none."""
+    return f"case when {run}.tenant is not null then (select l.name from rota.limits l where l.name = 'tenant:' || {run}.tenant) end"
+
+
+def gates(run: str, job_id: str, alone: str, *, batch: bool = False) -> str:
     """SQL for the limits that a run has to pass, in the form of `rota.sched.model.limits.gates.gates`.
 
     alone: whether the runs of its job must not overlap.
-    limited: a quick test that is true if a stored limit may apply to the run.
+    batch: the statement has `kinds`.
     """
-    after = f"{run}.predecessor is not null"
-    return f"""case when {alone} or {after} or {limited} then (
-    select (jsonb_build_array({run}.queue) || jsonb_agg(jsonb_build_array(name, key) order by kind, name collate "C"))::text from (
-      select l.name, {key_of(run)} as key, (strpos(l.name, ':') > 0)::int as kind
-      from rota.limits l where {covers(run)}
-      union all select '{JOB}' || case when {alone} then {job_id} else {run}.predecessor end, '', 2
-      where {alone} or {after}) g) end"""
+    kind = f"({run}.queue, {run}.handler)"
+    limits = f"select * from kinds where (queue, handler) = {kind}" if batch else _limits_of(run)
+    limited = f"{kind} in (select queue, handler from kinds)" if batch else "exists (select from rota.limits)"
+    own = _keys(run, limits, "', [' || to_json(k.name)::text || ', ' || to_json({key})::text || ']'")
+    return f"""('[' || to_json({run}.queue)::text || nullif(concat(
+    case when {limited} then array_to_string(array({own}), '') end,
+    ', [' || to_json({tenant_limit(run)})::text || ', ""]',
+    ', ["{JOB}' || (case when {alone} then {job_id} else {run}.predecessor end)::text || '", ""]'), '') || ']')"""
 
 
 ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"

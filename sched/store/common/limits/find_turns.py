@@ -201,6 +201,16 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
     return _move_on(marks, long, limits, turns)
 
 
+def free_room(store: Looking, names: Collection[str], now: datetime) -> Steps[dict[str, int]]:
+    """For those of these limits that no held run waits for, the number of runs that may start without a turn. Needs the lock."""
+    heads = [section.known[0] for section in (yield from _sections(store)) if queue_in(section.known[0])]
+    awaited = {name for head in heads for name, _ in gates_in(head)}
+    # The head of a section does not show the tenants of its other groups.
+    limits = yield from store.named_limits([n for n in {*names} - awaited if not (heads and n.startswith(TENANT))])
+    gauges = measure(limits, (yield from store.occupied()), (), now) if limits else {}
+    return {name: gauge.room() for name, gauge in gauges.items()}
+
+
 def _slots(  # noqa: PLR0913 - a part of a look
     store: Looking,
     known: SharedQueues,

@@ -23,6 +23,7 @@ from rota.sched.store.postgres.fragments import (
     SAME_RUN,
     alone,
     gates,
+    kinds,
     state_that,
     tick,
 )
@@ -127,8 +128,9 @@ next as materialized (
     where r.ready_at = {HELD} and r.limits = g.limits
     order by {order} limit g.n for update skip locked) r
 ),
+{kinds("next")},
 turn as materialized (
-  select id, tick, limits, coalesce({gates("next", "id", alone("next"))} = limits collate "C", false) as starts from next
+  select id, tick, limits, coalesce({gates("next", "id", alone("next"), batch=True)} = limits collate "C", false) as starts from next
 )
 update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
   scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,

@@ -4,6 +4,9 @@
 CLAIM turns due jobs into runs. READY gives new dispatch numbers to redriven runs, retries and runs that lost their worker. Both
 hold runs that have limits. `fire` starts them (admission.py). pacing.py decides when to poll.
 
+Holding a run and starting it later doubles its cost. So a busy scheduler first looks whether the limits of its last claim have room for
+a whole claim. It does so under the lock of admission, and CLAIM then starts their runs in the same transaction.
+
 When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for a job
 that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before the scheduler
 updates it. The next poll, at most a second later, finds such a job.
@@ -12,12 +15,14 @@ updates it. The next poll, at most a second later, finds such a job.
 from __future__ import annotations
 
 import time
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import partition_of
 from rota.sched.model.attempts import Dispatch
+from rota.sched.model.limits.groups import gates_in
+from rota.sched.store.common.limits.find_turns import free_room
 from rota.sched.store.postgres.fragments import (
     HELD,
     IDLE,
@@ -28,15 +33,16 @@ from rota.sched.store.postgres.fragments import (
     SAME_RUN,
     alone,
     array,
-    covers,
     gates,
+    kinds,
     quoted,
+    tenant_limit,
     tick,
 )
 from rota.sched.store.postgres.jobs import pacing
 from rota.sched.store.postgres.jobs.lanes import START, LaneBook, Walk, share
 from rota.sched.store.postgres.jobs.limits import REGATING
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.transaction import Query, Steps, Transaction
 from rota.sched.store.values import Claimed
 
 if TYPE_CHECKING:
@@ -108,9 +114,10 @@ select now(), extract(epoch from next.at - clock_timestamp())::float8,
 from me, next
 """
 
-_LIMITED = """((gone.queue, gone.handler) in (select * from limited)
-    or gone.tenant is not null and (select true from rota.limits l where l.name = 'tenant:' || gone.tenant) is not null)"""
-"""Whether a limit applies to a claimed job. Finding its gates would make the claim of a plain job a third slower."""
+_HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
+    and (gone.queue, gone.handler) not in (select queue, handler from kinds where name <> all(%(roomy)s::text[]))
+    and coalesce({tenant_limit("gone")} = any(%(roomy)s::text[]), true)"""
+"""Whether all limits of a claimed job have room for the whole claim."""
 
 # The index job_due serves each lane, and no lane is read beyond its limit.
 CLAIM = f"""
@@ -127,17 +134,14 @@ gone as (
   delete from rota.job j using due x where {SAME_JOB}
   returning j.id, scheduled_for, part, {JOB_TO_RUN}, next_run_at
 ),
-limited as materialized (
-  select queue, handler from (select distinct queue, handler, null::text as tenant from gone where exists (select from rota.limits)) x
-  where exists (select from rota.limits l where {covers("x")})
-),
+{kinds("gone")},
 live as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, limits, ready_at)
-  select id, scheduled_for, part, case when limits is null then 'waiting' else 'held' end,
-    case when limits is null then nextval('rota.number') else 0 end, %(member)s, {JOB_TO_RUN},
-    next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null then {HELD} end
-  from (select *, {gates("gone", "id", "false", _LIMITED)} as limits from gone offset 0) x
+  select id, scheduled_for, part, case when limits is null or room then 'waiting' else 'held' end,
+    case when limits is null or room then nextval('rota.number') else 0 end, %(member)s, {JOB_TO_RUN},
+    next_run_at, now(), {expires("next_run_at")}, limits, case when limits is not null and not room then {HELD} end
+  from (select *, {gates("gone", "id", "false", batch=True)} as limits, {_HAS_ROOM} as room from gone offset 0) x
   on conflict do nothing
   returning due_at, limits, dispatch, job_id, scheduled_for, queue, handler, tenant
 )
@@ -155,8 +159,9 @@ ready as materialized (
     order by r.ready_at limit %(per_lane)s for update skip locked) r
   limit %(limit)s
 ),
+{kinds("ready")},
 turn as materialized (
-  select ready.*, {gates("ready", "id", alone("ready"))} as limits from ready
+  select ready.*, {gates("ready", "id", alone("ready"), batch=True)} as limits from ready
 ),
 given as (
   update rota.run r set state = case when x.limits is null then 'waiting' else 'held' end,
@@ -169,9 +174,26 @@ select now(), was_ready, limits, {DISPATCH} from me left join given on true
 """
 
 
-@transaction(pinned=True, generic=True, single=True)
-def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Steps[Claimed]:
-    me, wait, polled, busy = store.scheduler(member), 0.0, False, True
+def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Transaction[Claimed]:
+    me = store.scheduler(member)
+    if limit and me.may_find_room:
+        return Transaction("claim", partial(_claim_with_room, store, me, closed, limit), pinned=True, generic=True)
+    return Transaction("claim", partial(_claim, store, me, closed, limit), pinned=True, generic=True, single=True)
+
+
+def _claim_with_room(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
+    """Does not poll, because a change of limits would wait for the scheduler's row while it has the lock."""
+    me.set_lanes(closed)
+    rooms = yield from free_room(store, me.limits, (yield from store.lock_turns()))
+    roomy = {name: room for name, room in rooms.items() if room >= min(limit, 2 * me.claimed)}
+    if not roomy:
+        me.tight_until = time.monotonic() + pacing.TIGHT_SECONDS
+    yield from _walk(me, me.due, CLAIM, min([limit, *roomy.values()]), roomy)
+    return _claimed(me, limit, 0.0, busy=True, polled=False)
+
+
+def _claim(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
+    wait, polled, busy = 0.0, False, True
     me.set_lanes(closed)
     if me.admitting and me.idle and time.monotonic() < me.poll_at:
         return Claimed([], 0.0, firing=True, queues=None)  # a slot has become free, and nothing else has happened
@@ -180,6 +202,10 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
         polled = True
     if busy and limit:
         yield from _take(me, limit)
+    return _claimed(me, limit, wait, busy=busy, polled=polled)
+
+
+def _claimed(me: SchedulerState, limit: int, wait: float, *, busy: bool, polled: bool) -> Claimed:
     dispatches, me.taken = me.taken, []
     if len(dispatches) >= limit > 0:
         me.busy_until = time.monotonic() + pacing.BUSY_SECONDS
@@ -222,12 +248,13 @@ def _take(me: SchedulerState, limit: int) -> Steps[None]:
         me.any_ready = len(me.taken) >= limit
 
 
-def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int) -> Steps[None]:
+def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int, roomy: Collection[str] = ()) -> Steps[None]:
     walk = book.walk()
     if not walk.parts:
         return
     per_lane = max(16, limit // 8)
-    rows = yield Query(statement, {"member": me.member, "limit": limit, "per_lane": per_lane, **_lanes(walk)})
+    params = {"member": me.member, "limit": limit, "per_lane": per_lane, "roomy": quoted(roomy)}
+    rows = yield Query(statement, params | _lanes(walk))
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
     now, *_ = rows[0]
@@ -235,9 +262,14 @@ def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int) -> Ste
     book.walked(walk, [((partition_of(run.job_id), run.queue), due_at) for run, due_at in taken], now, limit, per_lane)
     me.moved = me.moved or bool(taken)
     me.taken += [run for run, _ in taken if run.dispatch]
-    if any(not run.dispatch for run, _ in taken):  # held runs have no number
+    if statement is CLAIM:
+        me.claimed, me.limits = (
+            len(taken),
+            {name for gates in {row[2] for row in rows} if gates for name, _ in gates_in(gates)},
+        )
+    if held := [limits for _, _, limits, number, *_ in rows if number == 0]:
         me.any_held, me.turn_at = True, 0.0
-        me.bookmarks.note(limits for _, _, limits, *_ in rows if limits)
+        me.bookmarks.note(held)
 
 
 def _lanes(walk: Walk) -> dict[str, str]:

@@ -32,6 +32,7 @@ from rota.sched.store.postgres.fragments import (
     array,
     columns,
     gates,
+    kinds,
     only_alone,
     quoted,
     repeating,
@@ -100,7 +101,15 @@ where r.ctid = x.place
 
 # Applies the plans for due schedules: moves cursors forward, and turns ticks into runs or rows of history.
 ADVANCE = f"""
-with fired as (
+with ticks as materialized (
+  select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.n,
+    case when x.at = j.scheduled_for then j.next_run_at else x.at end as due_at
+  from unnest(%(fire_ids)s::uuid[], %(fire_at)s::timestamptz[], %(fire_catchup)s::boolean[], %(fire_missed)s::int[],
+    %(fire_waits)s::boolean[]) with ordinality x(id, at, catchup, missed, waits, n)
+  join rota.job j on {SAME_JOB}
+),
+{kinds("ticks")},
+fired as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, scheduler, {JOB_TO_RUN},
     due_at, claimed_at, expires_at, catchup, missed, ready_at, limits)
   select id, at, part, case when free then 'waiting' else 'held' end, case when free then nextval('rota.number') else 0 end,
@@ -108,11 +117,7 @@ with fired as (
     case when not free then {HELD} end, limits
   from (
     select y.*, {only_alone("limits")} and not waits as free from (
-      select j.*, x.at, x.catchup, x.missed as n_missed, x.waits, x.n, {gates("j", "j.id", ALONE)} as limits,
-        case when x.at = j.scheduled_for then j.next_run_at else x.at end as due_at
-      from unnest(%(fire_ids)s::uuid[], %(fire_at)s::timestamptz[], %(fire_catchup)s::boolean[], %(fire_missed)s::int[],
-        %(fire_waits)s::boolean[]) with ordinality x(id, at, catchup, missed, waits, n)
-      join rota.job j on {SAME_JOB} offset 0) y) z
+      select j.*, {gates("j", "j.id", ALONE, batch=True)} as limits from ticks j offset 0) y offset 0) z
   order by n
   on conflict do nothing
   returning *

@@ -34,6 +34,8 @@ DEAF_SECONDS = 5.0
 """Replaces WHOLE_SECONDS while notifications do not arrive."""
 BUSY_SECONDS = 5.0
 """For this long after a full claim, a scheduler counts as busy. A full queue interrupts the claims of a backlog."""
+TIGHT_SECONDS = 0.25
+"""If no limit has had room for a whole claim, claims do not look again for this long."""
 LONG_AGO = 86_400.0
 """If a schedule has been due for longer than this many seconds, schedules are read from the start."""
 
@@ -66,6 +68,11 @@ class SchedulerState:
     turn_at: float = 0.0
     """The time when held runs may start next."""
     bookmarks: Bookmarks = field(default_factory=Bookmarks)
+    limits: Collection[str] = ()
+    """The limits of the jobs in the last claim."""
+    claimed: int = 0
+    """The number of all its jobs."""
+    tight_until: float = 0.0
     busy_until: float = 0.0
     """The scheduler has a backlog until then, because a claim has published as many runs as it could."""
     poll_at: float = 0.0
@@ -119,6 +126,15 @@ class SchedulerState:
     def admitting(self) -> bool:
         """Whether held runs may start."""
         return self.any_held and time.monotonic() >= self.turn_at
+
+    @property
+    def may_find_room(self) -> bool:
+        """Whether the next claim is likely to take jobs with limits that have room, and has nothing else to do."""
+        return (
+            bool(self.limits)
+            and not (self.idle or self.any_ready)
+            and self.tight_until <= time.monotonic() < self.poll_at
+        )
 
     @property
     def quiet(self) -> bool:
