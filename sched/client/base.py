@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
+from rota.sched.client.wait import Watcher
 from rota.sched.model import request as requests
 from rota.sched.store import open_store
 from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.shared_links import PerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -82,6 +84,7 @@ class Base:
         self.store = store
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
+        self._ends: PerProcess[Watcher] = PerProcess(getattr(store, "end_watcher", Watcher))
         if not self._timeout:
             raise UsageError(f"timeout is {quoted(timeout)}: give more than 0 seconds, or leave it out")
 

@@ -12,6 +12,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.client import plans
+from rota.sched.client.alarm import Nap
 from rota.sched.client.base import Awaited, Blocking
 from rota.sched.client.lists import AsyncRows, Rows
 from rota.sched.client.read_methods import ReadMethods
@@ -82,6 +83,7 @@ class Client(Requests, Blocking):
     def close(self) -> None:
         """Closes the connection. The next request opens a new one."""
         self._link.close()
+        self._ends.get().close()
 
     def run(self, txn: Transaction[T]) -> T:
         """Runs one of the store's transactions on this client's connection."""
@@ -93,9 +95,11 @@ class Client(Requests, Blocking):
     def _do(self, plan: Plan[T]) -> T:
         return run_now(plans.relay(plan, self._carry_out))
 
-    def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float) -> Any:
+    def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap) -> Any:
         if isinstance(order, float):
             return time.sleep(order)
+        if isinstance(order, Nap):
+            return order.alarm.sleep(order.seconds)
         if isinstance(order, tuple):
             return self.store.run_on(*order)
         return self._link.run(order)
@@ -124,6 +128,7 @@ class AsyncClient(Requests, Awaited):
     async def close(self) -> None:
         """Closes the connection. The next request opens a new one."""
         await self._link.close()
+        self._ends.get().close()
 
     async def run(self, txn: Transaction[T]) -> T:
         return await self._do(plans.single(txn))
@@ -134,9 +139,11 @@ class AsyncClient(Requests, Awaited):
     async def _do(self, plan: Plan[T]) -> T:
         return await run_awaited(plans.relay(plan, self._carry_out))
 
-    async def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float) -> Any:
+    async def _carry_out(self, order: Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap) -> Any:
         if isinstance(order, float):
             return await asyncio.sleep(order)
+        if isinstance(order, Nap):
+            return await order.alarm.asleep(order.seconds)
         if isinstance(order, tuple):
             return await self.store.arun_on(*order)
         return await self._link.run(order)

@@ -1,7 +1,7 @@
 """Plans: the steps of a client's requests, without any I/O.
 
-A plan is a generator. Each step that it yields is a transaction, a tuple of the caller's own connection and a transaction, or a
-number of seconds to wait. The client carries out the step and sends the result back. The plan returns the result of the request.
+A plan is a generator. Each step that it yields is a transaction, a tuple of the caller's own connection and a transaction, a
+number of seconds to wait, or a `Nap`. The client carries out the step and sends the result back. The plan returns the result of the request.
 `Client` and `AsyncClient` run the same plans (`sched/client/client.py`).
 """
 
@@ -11,6 +11,7 @@ from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import NotMigrated, RotaError, Unreachable
+from rota.sched.client.alarm import Nap
 from rota.sched.store.common.submit import all_or_none, in_batches, submit_jobs
 from rota.sched.store.transaction import Transaction, Work
 
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-Plan = Generator[Transaction[Any] | tuple[object, Transaction[Any]] | float, Any, T]
+Plan = Generator[Transaction[Any] | tuple[object, Transaction[Any]] | float | Nap, Any, T]
 
 PAUSES = (0.1, 0.4, 1.5)
 """The delays before each retry of a request with an unknown outcome, in seconds."""
@@ -72,6 +73,9 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             resume, value = plan.send, (yield carry_out(step))
         except RotaError as error:
             resume, value = plan.throw, error
+        except BaseException:
+            plan.close()
+            raise
 
 
 def submitting(store: Store, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:

@@ -191,7 +191,8 @@ class ReadMethods(Base):
 
         If `wait` knows the handler, the result has the type of the handler's return annotation. Otherwise it is JSON.
 
-        Reads the store again after 50 ms, and then less often, down to once a second. It continues after an outage of the store.
+        On Postgres, a second connection hears of the end at once, for up to 64 jobs of a client. Otherwise, and behind a pooler, `wait`
+        reads the store again after 20 ms, and then less often, down to once a second. It continues after an outage of the store.
         A dead run raises RunFailed at once. If you redrive the run, call `wait` again.
 
         Args:
@@ -207,7 +208,7 @@ class ReadMethods(Base):
             UsageError: the job is a schedule, and you have not named a run.
             NotFound: the job does not exist. A job that you submitted with `connection` exists after your commit.
         """
-        return (yield from waiting(self.store, target, timeout, handler))
+        return (yield from waiting(self.store, target, timeout, handler, self._ends.get()))
 
     @request
     def explain(self, target: str | JobRef) -> Plan[list[Reason]]:

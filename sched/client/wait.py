@@ -1,12 +1,14 @@
 """Waits until a run has ended, and returns its result. This is a plan (`sched/client/plans.py`).
 
-It reads the run again and again, with growing pauses. So it works with every store, and continues after an outage.
+It reads the run again and again, with growing pauses. So it works with every store, and continues after an outage. A store with an
+`end_watcher` cuts the pause short when the run ends.
 """
 
 from __future__ import annotations
 
 import math
 import time
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
@@ -14,6 +16,7 @@ from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
+from rota.sched.client.alarm import Alarm, Nap
 from rota.sched.client.explain import explaining
 from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, is_spoiled, result_of
@@ -22,6 +25,8 @@ from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rota.sched.client.plans import Plan
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.job import ResultType
@@ -29,12 +34,25 @@ if TYPE_CHECKING:
     from rota.sched.store.protocol import Store
     from rota.sched.store.views import Row
 
-FIRST, LONGEST = 0.05, 1.0
-"""The first and the longest pause between two looks, in seconds. Each pause is twice as long as the one before."""
+FIRST, GROWTH, LONGEST = 0.02, 1.5, 1.0
+"""The first pause between two looks in seconds, the factor for each further one, and the longest."""
+
+
+class Watcher:
+    """Stands in for the `end_watcher` of a store that tells nobody of ends."""
+
+    def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:  # noqa: ARG002 - as in a store
+        return nullcontext()
+
+    def close(self) -> None: ...
 
 
 def waiting(
-    store: Store, target: str | JobRef | RunKey, timeout: Duration | None, handler: Handler[..., Any] | None = None
+    store: Store,
+    target: str | JobRef | RunKey,
+    timeout: Duration | None,
+    handler: Handler[..., Any] | None = None,
+    watcher: Watcher | None = None,
 ) -> Plan[Any]:
     """Returns the result of a run once it has ended. Raises as `Client.wait`."""
     name = target.id if isinstance(target, JobRef) else str(target) if isinstance(target, RunKey) else target
@@ -42,32 +60,49 @@ def waiting(
     if handler is not None and not hasattr(handler, "returns"):
         raise UsageError(f"handler is {quoted(handler)}: give the function below @app.handler, or leave it out")
     end = math.inf if timeout is None else time.monotonic() + seconds(timeout, "timeout")
-    which, view, tick, pause = None, JobView(name, None), None, FIRST
-    while True:
-        outage = None
-        ended: list[Row] = []
-        try:
-            if which is None:
-                job, tick = yield from naming(store, name)
-                view = JobView(job, None)
-            if which is None or (tick and view.job):  # a tick that is no run yet can be skipped within a series
-                view = yield from showing(store, view.id, tick, past=2)
-                which = _run_of(view, tick)
-            ended = (yield _ended(store, which)) or [
-                row for row in view.history if tick and not view.runs and row["outcome"] == "skipped"
-            ]
-        except NotMigrated:
-            raise
-        except Unreachable as error:
-            outage = error
-        else:
-            if ended and ended[0].get("late_result") != "pending":
-                return _typed(ended[0], target.returns if isinstance(target, JobRef) else None, handler)
-        left = end - time.monotonic()
-        if left <= 0:
-            raise outage or (yield from _late(store, name, timeout, succeeded=bool(ended)))
-        yield min(pause, left)
-        pause = min(2 * pause, LONGEST)
+    looks, pause, alarm, watched = _Looks(store, name), FIRST, Alarm(), False
+    with ExitStack() as stack:
+        while True:
+            outage, ended = None, None
+            try:
+                ended = yield from looks.ended()
+            except NotMigrated:
+                raise
+            except Unreachable as error:
+                outage = error
+            if ended and ended.get("late_result") != "pending":
+                return _typed(ended, target.returns if isinstance(target, JobRef) else None, handler)
+            left = end - time.monotonic()
+            if left <= 0:
+                raise outage or (yield from _late(store, name, timeout, succeeded=bool(ended)))
+            if watcher and looks.which and not watched:
+                watched = True
+                stack.enter_context(watcher.watching(looks.view.id, alarm.ring))
+            yield Nap(min(pause, left), alarm)
+            pause = min(GROWTH * pause, LONGEST)
+
+
+class _Looks:
+    """Finds the run once, and then reads only its end."""
+
+    def __init__(self, store: Store, name: str) -> None:
+        self._store, self._name = store, name
+        self._tick: str | None = None
+        self.view = JobView(name, None)
+        self.which: Filter | None = None
+
+    def ended(self) -> Plan[Row | None]:
+        if self.which is None:
+            job, self._tick = yield from naming(self._store, self._name)
+            self.view = JobView(job, None)
+        tick = self._tick
+        if self.which is None or (tick and self.view.job):  # a tick that is no run yet can be skipped within a series
+            self.view = yield from showing(self._store, self.view.id, tick, past=2)
+            self.which = _run_of(self.view, tick)
+            if (self.view.job or self.view.runs) and not (self.view.dead or self.view.history):
+                return None
+        skipped = (row for row in self.view.history if tick and not self.view.runs and row["outcome"] == "skipped")
+        return next(iter((yield _ended(self._store, self.which)) or skipped), None)
 
 
 def _run_of(view: JobView, tick: str | None) -> Filter:
@@ -80,7 +115,7 @@ def _run_of(view: JobView, tick: str | None) -> Filter:
     return Filter(jobs=[view.id], tick=tick, limit=1)
 
 
-@transaction(reads=True)
+@transaction(pinned=True, reads=True, single=True, again=True)
 def _ended(store: Store, which: Filter) -> Steps[list[Row]]:
     """The row of the run if it is dead or has ended. Needs only an index, and does not resolve the job again."""
     if which.tick and (yield from store.find("run", which).steps()).rows:

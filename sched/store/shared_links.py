@@ -34,7 +34,7 @@ SHARE_SECONDS = 0.1
 MOST_LINKS = 32
 
 
-class _PerProcess(Generic[T]):
+class PerProcess(Generic[T]):
     """A value that each process makes for itself."""
 
     def __init__(self, make: Callable[[], T]) -> None:
@@ -85,7 +85,7 @@ class SharedLink:
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self.seconds = seconds
         make = partial(store.link, purpose, seconds)
-        self._own = _PerProcess(lambda: (_Links(make), threading.Lock(), threading.Condition()))
+        self._own = PerProcess(lambda: (_Links(make), threading.Lock(), threading.Condition()))
 
     def run(self, txn: Transaction[T]) -> T:
         (links, line, freed), began = self._own.get(), time.monotonic()
@@ -138,7 +138,7 @@ class ThreadedLink:
 
     def __init__(self, link: SharedLink) -> None:
         self._link = link
-        self._thread = _PerProcess(lambda: ThreadPoolExecutor(MOST_LINKS, "rota-client"))
+        self._thread = PerProcess(lambda: ThreadPoolExecutor(MOST_LINKS, "rota-client"))
 
     async def run(self, txn: Transaction[T]) -> T:
         deadline = time.monotonic() + self._link.seconds
@@ -159,7 +159,7 @@ class SharedAsyncLink:
     def __init__(self, store: Store, purpose: str, seconds: float = PATIENCE) -> None:
         self._seconds, self._freed = seconds, asyncio.Event()
         make = partial(store.async_link, purpose, seconds)
-        self._own = _PerProcess(lambda: (_Links(make), asyncio.Lock()))
+        self._own = PerProcess(lambda: (_Links(make), asyncio.Lock()))
 
     async def run(self, txn: Transaction[T]) -> T:
         (links, line), began = self._own.get(), time.monotonic()

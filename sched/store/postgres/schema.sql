@@ -5,7 +5,7 @@
 -- comment only where it first appears. A job id and a `scheduled_for` identify a run. A *block* is a handler's `ctx.transaction()`.
 --
 -- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; events; on dead; needs;
--- submits from SQL; older programs; first rows.
+-- waiting clients; submits from SQL; older programs; first rows.
 
 create schema rota;
 
@@ -557,6 +557,25 @@ create trigger keep_waiting after update of next_run_at on rota.job for each row
 when (old.next_run_at > '9999-01-01 00:00+00' and new.next_run_at <= '9999-01-01 00:00+00') execute function rota.keep_waiting();
 
 
+-- WAITING CLIENTS
+
+-- A client that waits for a job holds a shared advisory lock for it (connections/watch_ends.py). The end of any other job only tests that lock.
+create function rota.tell_end() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  perform pg_notify('rota_' || new.job_id, '');
+  return null;
+end $$;
+
+revoke execute on function rota.tell_end from public;
+
+create trigger awaited after insert or update on rota.history for each row
+when (case when pg_try_advisory_lock(1919906913, uuid_hash(new.job_id)) then not pg_advisory_unlock(1919906913, uuid_hash(new.job_id)) else true end)
+execute function rota.tell_end();
+create trigger awaited after insert or update on rota.dead for each row
+when (case when pg_try_advisory_lock(1919906913, uuid_hash(new.job_id)) then not pg_advisory_unlock(1919906913, uuid_hash(new.job_id)) else true end)
+execute function rota.tell_end();
+
+
 -- SUBMITS FROM SQL
 
 -- Submits jobs from SQL: from triggers, psql and programs in other languages (docs/guides/submitting.md). The functions run with the
@@ -718,6 +737,6 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0403');
+insert into rota.migration values ('0404');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

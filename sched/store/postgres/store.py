@@ -23,6 +23,7 @@ from rota.sched.store.postgres.connections.link import (
     driving,
 )
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
+from rota.sched.store.postgres.connections.watch_ends import EndWatcher
 from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.jobs import (
     access,
@@ -249,6 +250,9 @@ class PostgresStore(Base):
 
     def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
         return AsyncLink(self._hosts, purpose, seconds)
+
+    def end_watcher(self) -> EndWatcher:
+        return EndWatcher(lambda: self.link("wait"))
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
         from rota.sched.store.postgres.connections import engines  # noqa: PLC0415 - importing sqlalchemy takes a quarter of a second

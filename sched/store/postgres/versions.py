@@ -10,7 +10,7 @@ from __future__ import annotations
 from rota.sched.base.errors import NotMigrated
 from rota.sched.base.version import __version__
 
-LATEST = "0403"
+LATEST = "0404"
 """The last migration in this package."""
 
 REQUIRED = "0403"

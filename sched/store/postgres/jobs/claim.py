@@ -9,7 +9,7 @@ a whole claim. It does so under the lock of admission, and CLAIM then starts the
 
 When a scheduler finds nothing, it stores in `member.wakes_at` when it will claim again. Clients send a NOTIFY only for a job
 that is due earlier, because a NOTIFY locks the whole database at commit. A submit may read `wakes_at` just before the scheduler
-updates it. The next poll, at most a second later, finds such a job.
+updates it. The next poll, at most a second later, finds such a job. After a notification, CLAIM goes first, and POLL follows the publish.
 """
 
 from __future__ import annotations
@@ -127,6 +127,7 @@ due as materialized (
     select j.id from rota.job j
     where j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused
       and j.next_run_at >= lane.low and j.next_run_at <= now()
+      and lane.queue <> all(array(select name from rota.queue where paused))
     order by j.next_run_at limit %(per_lane)s for update skip locked) d
   limit %(limit)s
 ),
@@ -197,6 +198,12 @@ def _claim(store: Base, me: SchedulerState, closed: Collection[str], limit: int)
     me.set_lanes(closed)
     if me.admitting and me.idle and time.monotonic() < me.poll_at:
         return Claimed([], 0.0, firing=True, queues=None)  # a slot has become free, and nothing else has happened
+    told, me.told = me.told, False
+    if told and me.idle and limit:
+        yield from _walk(me, me.due, CLAIM, limit)
+        if me.moved:  # the next claim polls
+            me.moved = me.claimed >= limit
+            return _claimed(me, limit, 0.0, busy=False, polled=False)
     if me.idle or time.monotonic() >= me.poll_at:
         wait, busy = yield from _poll(me, closed, deaf=not store.listening)
         polled = True

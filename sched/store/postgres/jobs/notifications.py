@@ -1,7 +1,7 @@
 """Receives the notifications of clients and members.
 
-Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Schedulers then rely on polling once a
-second.
+Behind a pooler in transaction mode LISTEN succeeds, but notifications never arrive. Schedulers then ask several times a second
+whether the server has committed anything, which costs a twentieth of a poll.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import re
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, NEEDS_NOTE, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.protocol import PATIENCE
@@ -20,6 +20,7 @@ from rota.sched.store.protocol import PATIENCE
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rota.sched.store.postgres.connections.link import AsyncLink
     from rota.sched.store.postgres.connections.waits import AsyncConnection
     from rota.sched.store.postgres.jobs.base import Base
 
@@ -27,6 +28,8 @@ log = logging.getLogger(__name__)
 
 AGAIN_SECONDS = 1.0
 """The pause before a new connection."""
+PROBE_SECONDS = 0.12
+"""Behind a pooler, the pause between two looks for commits."""
 
 
 async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -35,8 +38,8 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
         try:
             connection = await link.connection()
             if link.pooled:
-                log.info("the store is behind a pooler, so schedulers poll for due jobs once a second")
-                return
+                log.info("the store is behind a pooler, so schedulers get no notifications, and poll for due jobs")
+                await _follow_commits(store, link, wake)
             connection.deadline = time.monotonic() + PATIENCE
             await connection.execute(f"listen {WAKE_CHANNEL}")
             store.listening = True
@@ -51,6 +54,22 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
             store.listening = False
             await link.close()
         await asyncio.sleep(AGAIN_SECONDS)
+
+
+async def _follow_commits(store: Base, link: AsyncLink, wake: Callable[[], None]) -> NoReturn:
+    """Makes schedulers poll after any commit. The snapshot of a statement shows that without reading a table."""
+    seen = None
+    while True:
+        await asyncio.sleep(PROBE_SECONDS)
+        if any(each.idle and time.monotonic() >= each.rested_at for each in store.schedulers.values()):
+            connection = await link.connection()
+            connection.deadline = time.monotonic() + PATIENCE
+            snapshot = await (await connection.execute("select pg_current_snapshot()::text")).fetchone()
+            if snapshot != seen:
+                seen = snapshot
+                for scheduler in store.schedulers.values():
+                    scheduler.poll_at = scheduler.turn_at = 0.0
+                wake()
 
 
 def _hear(store: Base, note: str, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -68,6 +87,7 @@ def _hear(store: Base, note: str, wake: Callable[[], None], cancelled: Callable[
         return
     for scheduler in store.schedulers.values():
         scheduler.poll_at = scheduler.turn_at = scheduler.quiet_at = 0.0
+        scheduler.told = True
         if note.isdecimal():
             scheduler.lower(datetime.fromtimestamp(int(note), UTC))
     wake()

@@ -61,6 +61,8 @@ class SchedulerState:
     """Whether the last claim found nothing."""
     moved: bool = False
     """Whether the current claim has found something."""
+    told: bool = False
+    """Whether a notification has come since the last claim."""
     any_ready: bool = False
     any_held: bool = False
     any_free: bool = False
@@ -76,6 +78,8 @@ class SchedulerState:
     busy_until: float = 0.0
     """The scheduler has a backlog until then, because a claim has published as many runs as it could."""
     poll_at: float = 0.0
+    rested_at: float = 0.0
+    """The earliest time for a poll that is only a guess, so that polls take at most their share of the time."""
     deep_at: float = 0.0
     whole_at: float = 0.0
     quiet_at: float = 0.0
@@ -189,6 +193,7 @@ def plan_polls(me: SchedulerState, poll: Poll, began: float, ended: float, *, de
         me.quiet_at = ended + QUIET_SECONDS
     usual = min(MAX_PAUSE, max(POLL_SECONDS, took / POLL_SHARE))
     me.poll_at = ended + (MAX_PAUSE if me.quiet_at <= ended else usual)
+    me.rested_at = ended + min(POLL_SECONDS, took / POLL_SHARE)
     if began >= min(me.deep_at, me.whole_at):
         me.deep_at = ended + DEEP_SECONDS
     if began >= me.whole_at:

@@ -1,0 +1,47 @@
+"""Pauses of a plan that another thread can end early (`plans.py`)."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+class Alarm:
+    """Ends the present pause of a plan, or else its next one."""
+
+    def __init__(self) -> None:
+        self._rung = threading.Event()
+        self._wake: Callable[[], object] = lambda: None
+
+    def ring(self) -> None:
+        self._rung.set()
+        with suppress(RuntimeError):  # the loop is closed
+            self._wake()
+
+    def sleep(self, seconds: float) -> None:
+        self._rung.wait(seconds)
+        self._rung.clear()
+
+    async def asleep(self, seconds: float) -> None:
+        woken = asyncio.Event()
+        self._wake = partial(asyncio.get_running_loop().call_soon_threadsafe, woken.set)
+        if not self._rung.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    await woken.wait()
+        self._rung.clear()
+
+
+@dataclass(frozen=True, slots=True)
+class Nap:
+    """A step of a plan: a pause that ends when the alarm rings."""
+
+    seconds: float
+    alarm: Alarm

@@ -1,0 +1,140 @@
+"""Tells the callers of `wait` when their runs end. It only saves them time: they also read their runs again after growing pauses.
+
+One thread and one connection serve all callers of a client. For each job, the connection listens on a channel, and holds a shared
+advisory lock. The trigger `awaited` notifies that channel only if it finds the lock taken, because a NOTIFY locks the whole database at
+commit. A mark in the run's row would make the handler's REPEATABLE READ transaction fail, and a client needs no right for a lock.
+"""
+
+from __future__ import annotations
+
+import logging
+import selectors
+import socket
+import threading
+import time
+from contextlib import closing, contextmanager, suppress
+from itertools import islice
+from typing import TYPE_CHECKING
+
+import psycopg
+from psycopg import sql
+from rota.sched.base.errors import RotaError
+from rota.sched.store.protocol import PATIENCE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from rota.sched.store.postgres.connections.link import Link
+
+log = logging.getLogger(__name__)
+
+MOST_JOBS = 64
+"""The most jobs that a client watches at a time: its share of the server's table of locks. Further jobs move up."""
+IDLE_SECONDS = 10.0
+"""The thread and its connection end after this time without a caller."""
+_WATCH = sql.SQL("listen {}; select pg_try_advisory_lock_shared(1919906913, uuid_hash({}))")
+_FORGET = sql.SQL("unlisten {}; select pg_advisory_unlock_shared(1919906913, uuid_hash({}))")
+_CHANNEL = "rota_"
+
+
+class EndWatcher:
+    """Watches the jobs of one client in one process."""
+
+    def __init__(self, link: Callable[[], Link]) -> None:
+        self._link = link
+        self._lock = threading.Lock()
+        self._callers: dict[str, list[Callable[[], None]]] = {}
+        self._thread: tuple[threading.Thread, socket.socket] | None = None
+        """The thread, and a socket that wakes it."""
+        self._linger = IDLE_SECONDS
+        self._again_at = 0.0
+        """No thread starts before this time, because the last one has failed, or found a pooler."""
+
+    @contextmanager
+    def watching(self, job_id: str, hear: Callable[[], None]) -> Iterator[None]:
+        """Calls `hear` in another thread when a run of the job ends, and when it may have ended unheard."""
+        with self._lock:
+            self._callers.setdefault(job_id, []).append(hear)
+            self._linger = IDLE_SECONDS
+            if self._thread is None and time.monotonic() >= self._again_at:
+                ours, its = socket.socketpair()
+                ours.setblocking(False)
+                self._thread = threading.Thread(target=self._run, args=[its], name="rota-wait", daemon=True), ours
+                self._thread[0].start()
+            self._poke()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._callers[job_id].remove(hear)
+                if not self._callers[job_id]:
+                    del self._callers[job_id]
+                self._poke()
+
+    def close(self) -> None:
+        """Ends the thread as soon as no caller is left."""
+        with self._lock:
+            self._linger, thread = 0.0, None if self._callers else self._thread
+            self._poke()
+        if thread:
+            thread[0].join(1.0)
+
+    def _poke(self) -> None:
+        if self._thread:
+            with suppress(OSError):  # its buffer is full of earlier ones
+                self._thread[1].send(b".")
+
+    def _run(self, pokes: socket.socket) -> None:
+        with pokes, closing(self._link()) as link:
+            while True:
+                pause = 0.0
+                try:
+                    connection = link.connection()
+                    if link.pooled:
+                        pause = 3600.0
+                    else:
+                        self._serve(connection, pokes)
+                except (psycopg.Error, OSError, RotaError) as error:
+                    log.debug("cannot listen for the ends of runs: %s", error)
+                    link.close()
+                    time.sleep(1.0)
+                with self._lock:
+                    if pause or not self._callers:
+                        assert self._thread is not None
+                        self._thread[1].close()
+                        self._thread, self._again_at = None, time.monotonic() + pause
+                        return
+
+    def _serve(self, connection: psycopg.Connection[object], pokes: socket.socket) -> None:
+        """Returns when no caller has come for a while. Nothing is watched then."""
+        watched, heard, busy_at = set[str](), list[str](), time.monotonic()
+        connection.add_notify_handler(lambda note: heard.append(note.channel))
+        with selectors.DefaultSelector() as selector:
+            selector.register(pokes, selectors.EVENT_READ)
+            selector.register(connection.fileno(), selectors.EVENT_READ)
+            while True:
+                with self._lock:
+                    wanted = set(islice(self._callers, MOST_JOBS))
+                if wanted != watched:
+                    connection.deadline = time.monotonic() + PATIENCE  # type: ignore[attr-defined]
+                    changes = [*_each(_FORGET, watched - wanted), *_each(_WATCH, wanted - watched)]
+                    connection.execute(sql.SQL("; ").join(changes), prepare=False)
+                busy_at = time.monotonic() if wanted or watched else busy_at
+                while note := connection.pgconn.notifies():
+                    heard.append(note.relname.decode())
+                self._tell({*(wanted - watched), *(channel.removeprefix(_CHANNEL) for channel in heard)})
+                watched, heard[:] = wanted, []
+                if not wanted and time.monotonic() >= busy_at + self._linger:
+                    return
+                for ready, _ in selector.select(None if wanted else self._linger):
+                    pokes.recv(4096) if ready.fileobj is pokes else connection.pgconn.consume_input()
+
+    def _tell(self, jobs: Iterable[str]) -> None:
+        with self._lock:
+            for job_id in jobs:
+                for hear in self._callers.get(job_id, ()):
+                    hear()
+
+
+def _each(statement: sql.SQL, jobs: Iterable[str]) -> list[sql.Composed]:
+    return [statement.format(sql.Identifier(_CHANNEL + job_id), job_id) for job_id in jobs]
