@@ -119,11 +119,10 @@ class _Line:
         """The group whose run starts next. None if no group has room."""
         while self._turns:
             groups = self._turns[0]
-            first = _opened(gauges, groups[0]) % len(groups)  # after each pause, a breaker probes with another group
-            for group in self._by_lot(groups[first:] + groups[:first]):
+            for group in self._in_order(groups, gauges) if len(groups) > 1 else groups:
                 if held[group] and not wait_of(gauges, group):
                     name, key = turn_in(group.limits)
-                    self.left = self._rest = (self._rest or gauges[name].limit.rule(key).get("weight", 1)) - 1
+                    self.left = self._rest = (self._rest or gauges[name].rules(key).get("weight", 1)) - 1
                     if not self._rest:
                         self._turns.rotate(-1)
                         if self._once:
@@ -134,7 +133,9 @@ class _Line:
             self._rest = 0
         return None
 
-    def _by_lot(self, groups: list[HeldGroup]) -> list[HeldGroup]:
+    def _in_order(self, groups: list[HeldGroup], gauges: Mapping[str, Gauge]) -> list[HeldGroup]:
+        first = _opened(gauges, groups[0]) % len(groups)  # after each pause, a breaker probes with another group
+        groups = groups[first:] + groups[:first]
         if not self.weights:
             return groups
         lots = {group.queue: CHANCE.expovariate(self.weights.get(group.queue, 1)) for group in groups}
@@ -251,9 +252,11 @@ def plan(  # noqa: PLR0913 - all that a look has read
         return again.states(limits, turns)
 
     soonest = min((wait_of(gauges, group) for group in +made.held), default=math.inf)
-    probes = {group for group in made.take if _opened(gauges, group)}
+    trying = any("opened" in circuit.state for gauge in gauges.values() for circuit in gauge.circuits.values())
+    probes = {group for group in made.take if trying and _opened(gauges, group)}
     wait = max(PACE, min(AGAIN, soonest))
-    paced = [group.limits for group in made.take if rates_of(limits, group.limits)]
+    rated = any(gauge.has_rate for gauge in gauges.values())
+    paced = [group.limits for group in made.take if rated and rates_of(limits, group.limits)]
     return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced)
 
 

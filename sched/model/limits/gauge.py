@@ -30,6 +30,8 @@ class Gauge:
     def __init__(self, limit: StoredLimit, now: datetime) -> None:
         self.limit, self.state = limit, dict(limit.state)
         self._now, self._time, self._rule = now, now.timestamp(), limit.rule()
+        self._each, self._keys = limit.code.get("each") or {}, limit.own.get("keys", {}).values()
+        self.has_rate = any(rule.get("rate") for rule in (self._rule, self._each, *self._keys))
         self._next: dict[str, float] = dict(self.state.get("next", {}))
         """The time of the next start under each rate."""
         self.circuits: dict[str | None, Circuit] = {None: circuit_of(limit, None, self.state, now)}
@@ -65,26 +67,24 @@ class Gauge:
 
     def wait(self, queue: str, key: str | None) -> float:
         """The time in seconds until another run of a key may start, or of any key. Infinite if a run has to end first."""
-        scopes = (None,) if key is None else (None, key)
-        pause = max(self.circuits[scope].wait() for scope in scopes if scope in self.circuits)
-        return pause or max(self._wait(queue, scope) for scope in scopes)
+        if key is None:
+            return self.circuits[None].wait() or self._wait(queue, None)
+        pause = max(self.circuits[None].wait(), self.circuits[key].wait() if key in self.circuits else 0.0)
+        return pause or max(self._wait(queue, None), self._wait(queue, key))
 
     def room(self) -> int:
         """The number of runs that may start now, whatever their keys. 0 if the state would have to count them."""
-        if self.circuits[None].wait() or SWEPT in self.state or self._rule.get("breaker"):
-            return 0
-        each, keys = self.limit.code.get("each") or {}, self.limit.own.get("keys", {}).values()
-        if any(rule.get("rate") for rule in (self._rule, each, *keys)):
+        if self.circuits[None].wait() or SWEPT in self.state or self.has_rate or self._rule.get("breaker"):
             return 0
         fullest = max((used for scope, used in self.used.items() if scope is not None), default=0)
-        taken = [(self._rule, self.used[None]), *((rule, fullest) for rule in (each, *keys))]
+        taken = [(self._rule, self.used[None]), *((rule, fullest) for rule in (self._each, *self._keys))]
         return min((rule["running"] - used for rule, used in taken if rule.get("running") is not None), default=2**31)
 
-    def _rules(self, scope: str | None) -> Mapping[str, Any]:
-        return self._rule if scope is None else self.limit.rule(scope)
+    def rules(self, scope: str | None) -> Mapping[str, Any]:
+        return self._rule if scope is None else self.limit.rule(scope) if self._keys else self._each
 
     def _wait(self, queue: str, scope: str | None) -> float:
-        rule = self._rules(scope)
+        rule = self.rules(scope)
         most, rate = rule.get("running"), rule.get("rate")
         if most is not None and self.used[scope] >= most:
             return math.inf
@@ -103,7 +103,7 @@ class Gauge:
         for scope in (None, key):
             self.used[scope] += 1
             self._waiting[queue, scope] += 1
-            if rate := self._rules(scope).get("rate"):
+            if rate := self.rules(scope).get("rate"):
                 after = max(self._next.get(_name(scope), self._time), self._time - SLACK) + 1 / rate
                 self._next[_name(scope)] = round(after, 6)
         for circuit in self._circuits(key):
@@ -117,7 +117,7 @@ class Gauge:
         """
         later: dict[str, float] = {}
         for queue, scope in {(queue, scope) for queue, key in held for scope in (None, key)}:
-            if rate := self._rules(scope).get("rate"):
+            if rate := self.rules(scope).get("rate"):
                 at = round(self._time + self._ahead(queue, scope, rate) / float(rate), 6)
                 later[_name(scope)] = min(at, later.get(_name(scope), at))
         known = {scope: at for scope, at in self._next.items() if at > max(self._time, later.get(scope, 0.0))}
@@ -142,7 +142,7 @@ class Gauge:
                 self.circuits[None].why() if what == "limit" else f"{self.limit.key} {key}: {self.circuits[key].why()}"
             )
         for scope in (None, key):
-            rule, whose = self._rules(scope), "" if scope is None else f" of {self.limit.key} {scope}"
+            rule, whose = self.rules(scope), "" if scope is None else f" of {self.limit.key} {scope}"
             if rule.get("running") is not None and self.used[scope] >= rule["running"]:
                 return f"{self.used[scope]} of {rule['running']} runs{whose} are active"
             if rule.get("rate") and self._ahead(queue, scope, rule["rate"]):

@@ -65,6 +65,7 @@ def shared_in(limits: str) -> list[str]:
     return [first] * (not first.startswith((TENANT, JOB))) + [name for name in others if name.startswith("queue:")]
 
 
+@lru_cache(maxsize=20_000)
 def turn_in(limits: str) -> tuple[str, str]:
     """The limit whose keys take turns, and the key: the first limit that has a key."""
     gates = gates_in(limits)
@@ -76,6 +77,7 @@ def place_of(limits: str) -> str:
     return limits[limits.index('", [') + 3 :]
 
 
+@lru_cache(maxsize=20_000)
 def turn_place(limits: str) -> str:
     """The start of `place_of` that all groups of the same turn have in common."""
     gates, turn = gates_in(limits), turn_in(limits)

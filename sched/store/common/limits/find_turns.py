@@ -33,7 +33,9 @@ if TYPE_CHECKING:
     from rota.sched.store.transaction import Steps
 
 WINDOW = 100
-"""The most groups of a line that one look reads."""
+"""The groups of a line that one look reads."""
+WIDER = 5
+"""While most keys of a window can start, it grows up to this factor, because large batches cost less for each run."""
 SCAN_PAUSE = 0.05
 """The pause before the next window, in seconds, if most keys of a window could not start."""
 BUSY_SCAN_PAUSE = 0.25
@@ -64,8 +66,8 @@ class Bookmarks:
     """Whether the last look found held runs."""
     scans: dict[str, tuple[str, str]] = field(default_factory=dict)
     """For each long line, the place of its latest turn, and how far the looks have come since."""
-    narrow: dict[str, int] = field(default_factory=dict)
-    """The size of the next window of each long line whose limit has run out of room. A rate may have room for only one run."""
+    sizes: dict[str, int] = field(default_factory=dict)
+    """The size of the next window of each long line, by what the last one has started. A rate may have room for only one run."""
     arrived: list[str] = field(default_factory=list)
     started: list[str] = field(default_factory=list)
     queues: SharedQueues = field(default_factory=SharedQueues)
@@ -170,16 +172,16 @@ def look(  # noqa: PLR0913 - as `next_turns`, and the memory
         turn = _latest_turn(limits, {}, name)
         since, place = marks.scans.get(name, ("", ""))
         place = place if since == turn else turn
-        size = marks.narrow.get(name, marks.window)
+        size = marks.sizes.get(name, marks.window)
         found = yield from _after(store, line, place, size + 1)
-        if len(found) <= size:
+        if len(found) <= min(size, marks.window):
             short += found
-            marks.narrow.pop(name, None)
+            marks.sizes.pop(name, None)
         else:
-            starts = tuple(section.start for section in line if size == marks.window)
+            starts = tuple(section.start for section in line if size >= marks.window)
             recent = [*(each for each in marks.arrived if each not in marks.started), *marks.started]
             spare = [each for each in recent if each.startswith(starts)]
-            long[name] = _Part(place, found[:-1], spare)
+            long[name] = _Part(place, found[:size], spare)
 
     in_windows = [gates for part in long.values() for gates in part.gates]
     spares = [gates for part in long.values() for gates in part.spare]
@@ -251,7 +253,8 @@ def _move_on(marks: Bookmarks, long: Mapping[str, _Part], limits: Mapping[str, S
         end = place_of(part.gates[-1])
         marks.scans[name] = _latest_turn(limits, turns.states, name), turns.stops.get(name, end)
         served = len(set(part.gates).intersection(taken))
-        marks.narrow[name] = min(marks.window, marks.enough + 2 * served) if name in turns.stops else marks.window
+        size = marks.enough + 2 * served if name in turns.stops else max(marks.window, 2 * served)
+        marks.sizes[name] = min(size, WIDER * marks.window)
         if name not in turns.stops and (served or end > part.place):  # a scan rests once in each round
             soonest = min(soonest, 0.0 if served >= marks.enough else marks.scan_pause)
     if long:

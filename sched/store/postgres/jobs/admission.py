@@ -22,8 +22,10 @@ from rota.sched.store.postgres.fragments import (
     NO_OWN_RUN,
     SAME_RUN,
     alone,
+    array,
     gates,
     kinds,
+    quoted,
     state_that,
     tick,
 )
@@ -137,7 +139,8 @@ update rota.run r set state = 'waiting', dispatch = case when x.starts then next
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
   paced = x.limits = any(%(paced)s::text[])
 from turn x where {SAME_RUN}
-returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100)
+returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100),
+  (select j.paused from rota.job j where j.id = x.id)
 """
 
 
@@ -157,7 +160,7 @@ def held_between(low: str, high: str, most: int) -> Steps[list[str]]:
 
 
 def held_in(gates: Sequence[str], most: int) -> Steps[list[HeldGroup]]:
-    return [HeldGroup(*row) for row in (yield Query(GROUPS_IN, {"gates": list(gates), "most": most}))]
+    return [HeldGroup(*row) for row in (yield Query(GROUPS_IN, {"gates": quoted(gates), "most": most}))]
 
 
 def withdraw_groups(name: str, gates: Sequence[str]) -> Steps[None]:  # noqa: ARG001 - the gates have the name
@@ -184,10 +187,10 @@ def admit(store: Base, me: SchedulerState, most: int) -> Steps[list[Dispatch]]:
     rows = []
     for statement, probing in ((ADMIT, False), (PROBE, True)):
         if take := {group.limits: n for group, n in turns.take.items() if (group in turns.probes) == probing}:
-            params = {"member": me.member, "groups": [*take], "numbers": [*take.values()], "paced": [*turns.paced]}
-            rows += yield Query(statement, params)
-    given = {Dispatch(number, *run): limits for limits, number, *run in rows if number}
-    paused = yield from hold_paused(list(given))
+            params = {"member": me.member, "groups": quoted(take), "numbers": array(take.values())}
+            rows += yield Query(statement, params | {"paced": quoted(turns.paced)})
+    given = {Dispatch(number, *run): limits for limits, number, *run, _ in rows if number}
+    paused = yield from hold_paused([Dispatch(*run) for _, *run, doubtful in rows if doubtful and run[0]])
     found = [run for run in given if (run.job_id, run.scheduled_for) not in paused]
     if states := turns.states_after(given[run] for run in found):
         yield Query(STATES, {"states": Jsonb(dict(states)), "names": list(states)})
