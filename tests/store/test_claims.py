@@ -7,6 +7,7 @@ mistakes, so they run only at the start.
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import asynccontextmanager, closing
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -19,6 +20,7 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.edits import Pause, Resume, Update
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
+from rota.sched.store import open_store
 from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import pacing
@@ -371,6 +373,32 @@ def test_a_notification_ends_the_quiet_of_any_scheduler(note, house, quiet):
     _hear(house.store, note, lambda: woken.append(note), print)
     assert woken
     assert not me.quiet
+
+
+@pytest.mark.parametrize("paused", [False, True])
+def test_after_a_notification_a_scheduler_claims_before_it_polls_but_not_from_a_paused_queue(house, paused):
+    member = house.join()
+    house.submit()
+    house.claim(member)
+    house.sql("update rota.queue set paused = %s", paused)
+    house.submit()
+    _hear(house.store, "", lambda: None, print)
+    claimed = house.run(house.store.claim(member, (), 500))
+    assert (len(claimed.dispatches), claimed.queues) == ((0, {}) if paused else (1, None))
+
+
+async def test_behind_a_pooler_a_commit_wakes_the_scheduler(house, store_url, make_pgbouncer):
+    store, woken = open_store(make_pgbouncer(store=store_url).url), asyncio.Event()
+    me = store.scheduler(1)
+    listening = asyncio.create_task(store.listen(woken.set, print))
+    await woken.wait()
+    woken.clear()
+    me.poll_at = math.inf
+    house.submit()
+    await woken.wait()
+    listening.cancel()
+    await asyncio.gather(listening, return_exceptions=True)
+    assert (me.poll_at, store.listening) == (0, False)
 
 
 async def test_a_sweep_of_another_scheduler_wakes_a_sleeping_one(house, store_url, monkeypatch):

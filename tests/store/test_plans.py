@@ -269,7 +269,9 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
         house.sql(HOLD, limits, first, last)
         house.sql("analyze rota.run")
         lanes = Plan(house, _alone(admission.GROUPS, {"most": 500, "after": ""}))
-        admit = Plan(house, _alone(admission.ADMIT, {"member": member, "groups": [limits], "numbers": [10]}))
+        admit = Plan(
+            house, _alone(admission.ADMIT, {"member": member, "groups": [limits], "numbers": [10], "paced": []})
+        )
         assert admit.root["Actual Rows"] == 10
         for plan in (lanes, admit):
             assert not plan.scanned_whole() & {"run"}

@@ -1,0 +1,63 @@
+"""A busy scheduler of the Postgres store starts runs in their claim while their limits have room, and only then."""
+
+import math
+
+import pytest
+from rota import Breaker, Each, Limit
+from rota.sched.model.limits import PauseLimit, SetLimit
+from rota.sched.store.conformance.limits import _Gate
+
+BATCH = 10
+
+
+@pytest.fixture
+def claims(house):
+    """Lets a scheduler that has just had jobs of a limit claim further ones. Returns how many start without being held."""
+
+    def claim(gate, *keys, scheduler=None, limits=("api",), **job):
+        member = scheduler or gate.scheduler
+        house.claim(member, limit=0)
+        me = house.store.scheduler(member)
+        house.run(house.store.claim(member, (), 0))
+        gate.submit(*keys, **job)
+        me.parts, me.limits, me.claimed, me.idle = range(64), limits, BATCH, False
+        me.poll_at, me.tight_until = math.inf, 0.0
+        return len(house.run(house.store.claim(member, (), BATCH)).dispatches)
+
+    return claim
+
+
+def test_two_schedulers_share_the_room_and_hold_the_rest(house, claims):
+    gate, other = _Gate(house, Limit("api", running=25)), house.join()
+    started = [claims(gate, *range(BATCH), scheduler=each) for each in (gate.scheduler, other, gate.scheduler)]
+    assert started == [10, 10, 0]
+    assert gate.states() == {"waiting": 20, "held": 10}
+    assert gate.change()["api"]["active"] == 20
+
+
+def test_a_new_job_does_not_overtake_a_held_run(house, claims):
+    gate = _Gate(house, Limit("api", running=1000))
+    assert claims(gate, 1, limits=()) == 0
+    assert claims(gate, 2) == 0
+    assert gate.states() == {"held": 2}
+
+
+@pytest.mark.parametrize(
+    ("limit", "change", "starts"),
+    [
+        (Limit("api", running=1000, key="n", each=Each(running=100)), None, 3),
+        (Limit("api", running=1000, key="n", each=Each(running=2)), None, 0),
+        (Limit("api", running=1000, key="n"), SetLimit("api", key="1", running=2), 0),
+        (Limit("api", running=1000, key="n"), PauseLimit("api", None, "me", key="1"), 0),
+        (Limit("api", running=1000), PauseLimit("api", None, "me"), 0),
+        (Limit("api", running=1000), SetLimit("queue:mail", running=2), 0),
+        (Limit("api", running=1000), SetLimit("tenant:acme", running=2), 0),
+        (Limit("api", running=1000), SetLimit("tenant:other", running=2), 3),
+        (Limit("api", rate="1000/s"), None, 0),
+        (Limit("api", running=1000, breaker=Breaker(on=(OSError,))), None, 0),
+    ],
+)
+def test_a_claim_starts_a_run_only_if_nothing_could_hold_it(house, claims, limit, change, starts):
+    gate = _Gate(house, limit)
+    gate.change(change)
+    assert claims(gate, 1, 1, 1, tenant="acme") == starts
