@@ -180,6 +180,21 @@ def test_a_queue_without_workers_gives_its_slots_back_until_it_has_one(place, mo
 
 
 @on_every_store
+def test_a_queue_without_workers_gives_a_tenants_slot_to_a_run_that_is_not_first_in_its_line(place, monkeypatch):
+    monkeypatch.setattr(shared_queues, "FRESH", timedelta())
+    house = place.house
+    house.queues = ["mail", "other"]
+    gate = _Gate(house)
+    for change in (*(SetLimit(f"tenant:{name}", running=1) for name in "ab"), PauseLimit("tenant:a", None, "me")):
+        gate.change(change)
+    house.submit(house.job(queue="other", tenant="b"))
+    assert len(gate.claim()) == 1
+    report(gate, gate.scheduler, {"queues": {"mail": {"consumers": 1}, "other": {"consumers": 0}}})
+    house.submit(house.job(tenant="a"), job := house.job(tenant="b"))
+    assert [each.job_id for each in gate.claim()] == [job.id]
+
+
+@on_every_store
 def test_under_a_shared_limit_queues_get_their_turns_by_weight(place):
     house = place.house
     house.queues = ["mail", "other"]

@@ -51,14 +51,14 @@ async def test_the_async_client_waits_while_the_run_continues(house, monkeypatch
     _, _, _, begun = house.started()
     client, pauses = AsyncClient(house.store), []
 
-    async def pause(seconds):
+    async def pause(_alarm, seconds):
         pauses.append(seconds)
-        if len(pauses) == 7:
+        if len(pauses) == 12:
             house.run(house.store.settle([End(begun.key, begun.fence, "succeeded", result="7")]))
 
-    monkeypatch.setattr("asyncio.sleep", pause)
+    monkeypatch.setattr("rota.sched.client.alarm.Alarm.asleep", pause)
     assert await client.wait(begun.key.job_id, "1h") == 7
-    assert pauses == [0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0]
+    assert pauses == pytest.approx([*(0.02 * 1.5**n for n in range(10)), 1.0, 1.0])
     await client.close()
 
 
