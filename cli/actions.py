@@ -61,11 +61,10 @@ ACTIONS: dict[str, Action] = {
     "resume": Action(
         "resume",
         "Resume",
-        "Jobs that run once and are late start now. The misfire policy of each schedule decides about its missed ticks.",
+        "Jobs that run once and are late start now. The misfire policy of each schedule decides about its missed ticks. "
+        "A job that was paused with its members is always resumed with them.",
         [
-            Input(
-                "members", "Also resume the jobs that it needs, even if they were paused on their own", kind="checkbox"
-            ),
+            Input("members", "Also resume the jobs that it needs if it was not paused with them", kind="checkbox"),
             REASON,
         ],
         ["queue"],

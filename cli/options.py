@@ -241,3 +241,25 @@ def advise_queue(queue: str | None, known: dict[str, HandlerRow]) -> None:
             check_queue(queue, known)
     except NotFound as error:
         output.complain(str(error))
+
+
+NEW_ARG = repeated(
+    "A new value for one argument. It is JSON, unless the old one is text. After `:=` it is always JSON, as in `note:=null`. "
+    "Can be repeated.",
+    "NAME=VALUE",
+)
+
+
+def new_values(pairs: dict[str, str], stored: dict[str, Any]) -> dict[str, Any]:
+    """The values that a user has typed for NEW_ARG. Text stays text, even if it looks like a number."""
+    values = {}
+    for name, typed in pairs.items():
+        try:
+            values[name.removesuffix(":")] = typed if isinstance(stored.get(name), str) else json.loads(typed)
+        except ValueError:
+            if name.endswith(":"):
+                raise UsageError(
+                    f"{name}={typed} has no JSON after `:=`: for a text, write {name[:-1]}={typed}"
+                ) from None
+            values[name] = typed
+    return values

@@ -14,7 +14,7 @@ from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import short
 from rota.sched.model.edits import PauseResult
-from rota.sched.model.limits.held import is_paused, is_untouched
+from rota.sched.model.limits.held import is_first_attempt, is_paused, is_untouched
 from rota.sched.model.names import find_handler
 
 if TYPE_CHECKING:
@@ -139,7 +139,8 @@ def _cancelled(done: Cancelled) -> Iterator[str]:
 def pause(client: Client, **which: Any) -> None:
     """Pause jobs or a queue.
 
-    Nothing new starts until you resume them. That includes runs that a limit holds. Runs that RabbitMQ already has continue.
+    Nothing new starts until you resume them. That includes retries, and runs that a limit holds. Attempts that have begun continue,
+    and so does a first attempt that RabbitMQ already has.
     """
     _pause_or_resume("pause", client, **which)
 
@@ -195,7 +196,7 @@ def _of_members(client: Client, done: PauseResult, verb: str) -> str:
 
 
 def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
-    """Yields the ids of the selected jobs that can be paused or resumed. Held runs come last, so a claim hides no job."""
+    """Yields the ids of the selected jobs that can be paused or resumed. Runs come last, so a claim hides no job."""
     if "handler" in which:
         _check_handler(client, which["handler"])
     seen: set[str] = set()
@@ -203,9 +204,9 @@ def _jobs_of(client: Client, which: dict[str, Any], verb: str) -> Iterator[str]:
     jobs = (row["id"] for row in client.jobs(**which) if row["paused"] == resuming)
     runs = (
         row["job_id"]
-        for state in ("waiting", "held")  # a run waits for a moment whenever it passes its limits again
-        for row in client.runs(**which, state=state)
-        if (state == "held" or is_untouched(row)) and is_paused(row) == resuming
+        for row in client.runs(**which)
+        if (is_paused(row) or bool(row.get("paused_by"))) == resuming
+        and (resuming or is_untouched(row) or not is_first_attempt(row))
     )
     for job_id in chain(jobs, runs):
         if job_id not in seen:

@@ -13,12 +13,24 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rota.cli.common import command
-from rota.cli.options import DRY_RUN, MAY_BE_EMPTY, OF_RUNS, RATE, count, flag, json_object, keywords, several, text
+from rota.cli.options import (
+    DRY_RUN,
+    MAY_BE_EMPTY,
+    NEW_ARG,
+    OF_RUNS,
+    RATE,
+    count,
+    flag,
+    json_object,
+    keywords,
+    new_values,
+    several,
+    text,
+)
 from rota.cli.render import output
-from rota.sched.base.errors import Unreachable, UsageError
-from rota.sched.base.ids import RunKey
-from rota.sched.client.members import dead_below
+from rota.sched.base.errors import Unreachable
 from rota.sched.model.dead import ELSEWHERE, SPARED, DeadResult
+from rota.sched.model.filters import split_pairs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -46,7 +58,8 @@ WHICH = {
     options={
         **WHICH,
         **RATE,
-        "args": text("New arguments for the runs.", "JSON", callback=json_object),
+        "args": text("All new arguments for the runs, as a JSON object.", "JSON", callback=json_object),
+        "set_arg": NEW_ARG,
     },
 )
 def redrive(
@@ -56,8 +69,11 @@ def redrive(
 
     Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
     """
-    which = {**keywords(which), "args": args, "per_second": rate}
-    _carry_out(client, client.redrive, "redriven", runs or [], **which)
+    pairs = split_pairs(which.pop("set_arg") or (), "--set-arg")
+    which = keywords(which)
+    some = new_values(pairs, _stored_args(client, runs or [], which)) if pairs else None
+    which |= {"args": args, "set_arg": some, "per_second": rate}
+    _carry_out(client.redrive, "redriven", runs or [], **which)
 
 
 @command(
@@ -69,26 +85,22 @@ def discard(runs: list[str] | None, client: Client, **which: Any) -> None:
 
     Name the runs, or select them with filters. They move to history, with your name and the reason.
     """
-    _carry_out(client, client.discard, "discarded", runs or [], **keywords(which))
+    _carry_out(client.discard, "discarded", runs or [], **keywords(which))
 
 
-def _carry_out(
-    client: Client,
-    request: Callable[..., DeadResult],
-    verb: str,
-    runs: Sequence[str | RunKey],
-    members_of: str | None,
-    **which: Any,
-) -> None:
-    if members_of is not None:
-        filters = WHICH.keys() - DRY_RUN.keys()
-        if runs or which["everything"] or any(which.get(name) is not None for name in filters - {"everything"}):
-            raise UsageError("--members-of selects all dead members of a job: leave out runs, filters and limits")
-        ids = client._do(dead_below(client.store, members_of))  # noqa: SLF001 - a plan without a method
-        dead = (run for job in ids for run in client.dead(job=job))
-        runs = [RunKey(run["job_id"], run["scheduled_for"]) for run in dead]
+def _stored_args(client: Client, runs: Sequence[str], which: dict[str, Any]) -> dict[str, Any]:
+    """The arguments of the first selected run."""
+    one = {} if runs or which.get("members_of") else {"limit": 1}
+    first = client.discard(*runs, **{**which, **one, "dry_run": True}).runs[:1]
+    return next((dict(run["args"]) for key in first for run in client.dead(job=key.job_id, limit=1)), {})
+
+
+def _carry_out(request: Callable[..., DeadResult], verb: str, runs: Sequence[str], **which: Any) -> None:
     with _Report(verb, bool(runs), which["dry_run"]) as report:
-        done = request(*runs, progress=report.portion, **which) if runs or members_of is None else DeadResult()
+        if which.get("members_of") is not None:
+            report.named = report.each = True
+        done = request(*runs, progress=report.portion, **which)
+        report.named = report.named and bool(done.runs or done.left)
         report.end(done, which.get("per_second"))
 
 

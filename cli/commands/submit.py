@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +11,7 @@ from rota.cli.common import command
 from rota.cli.options import (
     DEFINITION,
     ENCODING,
+    NEW_ARG,
     REASON,
     STORE,
     advise_queue,
@@ -22,6 +21,7 @@ from rota.cli.options import (
     flag,
     given,
     json_object,
+    new_values,
     repeated,
     text,
     when_of,
@@ -206,9 +206,7 @@ def _described(ref: JobRef) -> dict[str, Any]:
         **DEFINITION,
         "name": text("The job's name, instead of ID.", "NAME"),
         "args": text("All new arguments, as a JSON object.", "JSON", callback=json_object),
-        "arg": repeated(
-            "A new value for one argument. It is JSON, unless the old one is text. Can be repeated.", "NAME=VALUE"
-        ),
+        "arg": NEW_ARG,
         "queue": text("A new queue, from the next run on.", "QUEUE"),
         "version": count("Reject the change unless the job has this version. `rota show` prints it."),
         "run_now": flag("--run-now", "Also start an extra run now."),
@@ -226,8 +224,8 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         raise UsageError("give one job: its id, a unique prefix of the id, its name or its key")
     change = {option: definition.pop(option) for option in ("args", "version", "run_now", "reason")}
     if pairs := split_pairs(definition.pop("arg") or (), "--arg"):
-        stored = (client.get(target).job or {}).get("args", {})
-        change["arg"] = {name: _like(stored.get(name), value) for name, value in pairs.items()}
+        view = client.get(target)
+        change["arg"] = new_values(pairs, (view.job or next(iter(view.runs), {})).get("args", {}))
     values = given(definition)
     once: dict[str, Any] = {}
     if values.keys() & {"at", "after"}:
@@ -238,13 +236,6 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         advise_queue(queue, client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
     output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
-
-
-def _like(stored: object, typed: str) -> Any:
-    """The value that a user has typed. Text stays text, even if it looks like a number."""
-    with suppress(ValueError):
-        return typed if isinstance(stored, str) else json.loads(typed)
-    return typed
 
 
 def _edited(done: Edited) -> Iterator[str]:

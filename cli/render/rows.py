@@ -10,6 +10,7 @@ from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
 from rota.sched.model.edits import change_text
+from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import is_waiting
 from rota.sched.model.policy import stored_field
 
@@ -219,6 +220,8 @@ def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
     if running:
         timeout = stored_field(run["policy"], "timeout") or (handler.options.get("timeout") if handler else None)
         yield f"  begun at {run['begun_at']} by member {run['owner']}" + (f", timeout {timeout:g} s" if timeout else "")
+    elif is_paused(run):
+        yield "  held until its job is resumed"
     elif waits := run.get("waits"):
         more = f", {count_text(waits['ahead'], 'run')} ahead of it" if waits["ahead"] else ""
         yield f"  held by limit {waits['limit']} since {output.when(run['due_at'])}: {waits['why']}{more}"

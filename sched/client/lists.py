@@ -13,6 +13,7 @@ from rota.sched.base.arguments import check_count, check_flags, quoted
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
+from rota.sched.model.job import JobRef
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.views import JOB_STATES, Filter
 
@@ -164,10 +165,10 @@ def history_days(store: Store) -> Plan[list[DayRow]]:
     return days
 
 
-def last_runs(store: Store, jobs: Iterable[str], limit: int) -> Plan[dict[str, list[RunRow]]]:
+def last_runs(store: Store, jobs: Iterable[str | JobRef], limit: int) -> Plan[dict[str, list[RunRow]]]:
     """Carries out `Client.last_runs`. Raises UsageError for an invalid argument."""
     check_count(limit, "limit")
-    if isinstance(jobs, str | bytes) or not isinstance(jobs, Iterable):
+    if isinstance(jobs, str | bytes | JobRef) or not isinstance(jobs, Iterable):
         raise UsageError(f"jobs is {quoted(jobs)}: give a list of full ids")
     found: dict[str, list[RunRow]] = {_full_id(job): [] for job in jobs}
     for kind in ("history", "dead") if found else ():
@@ -177,6 +178,7 @@ def last_runs(store: Store, jobs: Iterable[str], limit: int) -> Plan[dict[str, l
 
 
 def _full_id(job: object) -> str:
+    job = job.id if isinstance(job, JobRef) else job
     span = id_range(job) if isinstance(job, str) else None
     if span is None or span.low != span.high:
         raise UsageError(f"jobs has {quoted(job)}: give the full id of each job")

@@ -100,7 +100,7 @@ def pausing(store: Store, target: str, change: Pause | Resume) -> Plan[PauseResu
         ended, done = error, PauseResult((yield _find(keeping_needs(store), target, change.sender)), False, False)
     if not change.members and done.members is None:
         return done
-    states = {*OPEN} - {"running"} if pauses else {"paused", "held"}
+    states = {*OPEN} if pauses else {*OPEN} - {"scheduled"}
     below = yield from _changing_below(store, done.id, states, partial(_pause_member, store, change), waits=pauses)
     if ended and not below:
         raise ended

@@ -148,7 +148,7 @@ class ReadMethods(Base):
         return Members(target, state, deep=deep)
 
     @request
-    def last_runs(self, jobs: Iterable[str], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:
+    def last_runs(self, jobs: Iterable[str | JobRef], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:
         """Returns the last runs that have ended or died, for each of several jobs by its id. The latest tick comes first.
 
             past = client.last_runs(job["id"] for job in client.schedules(queue="mail"))

@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.arguments import check_callback, check_count, check_flags, check_text, quoted
 from rota.sched.base.durations import rfc3339, utc
 from rota.sched.base.errors import NotFound, UsageError
-from rota.sched.base.ids import RunKey, split_run
+from rota.sched.base.ids import RunKey, check_target, split_run
 from rota.sched.base.shell import argument
-from rota.sched.client.show import naming
+from rota.sched.client.members import dead_below
+from rota.sched.client.show import named, naming
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
+from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, RunKeywords, checked
 from rota.sched.model.job import JobRef
 from rota.sched.store.views import Filter
@@ -73,9 +75,28 @@ def check_supported(store: Store, which: Mapping[str, Any]) -> None:
 
 
 def selecting(
-    store: Store, given: Sequence[str | RunKey | JobRef], which: Which, *, everything: bool
-) -> Plan[DeadFilter]:
-    """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs."""
+    store: Store,
+    given: Sequence[str | RunKey | JobRef],
+    which: Which,
+    *,
+    everything: bool,
+    members_of: str | JobRef | None = None,
+) -> Plan[DeadFilter | None]:
+    """Returns the filter for a client's request. Raises as `dead_filter`, but `until` can narrow the runs of named jobs.
+
+    None if `members_of` has no dead members.
+    """
+    if members_of is not None:
+        if given or everything or any(value is not None for value in which.values()):
+            raise UsageError(
+                "members_of (--members-of) selects all dead members of a job: leave out runs, filters and limits"
+            )
+        check_target(named(members_of))
+        runs = []
+        for job in (yield from dead_below(store, named(members_of))):
+            page: Page = yield store.find("dead", Filter(job=job, limit=None))
+            runs += [RunKey(row["job_id"], row["scheduled_for"]) for row in page.rows]
+        return dead_filter(runs) if runs else None
     check_supported(store, which)
     names = [name.id if isinstance(name, JobRef) else name for name in given]
     until = which.get("until")
@@ -122,13 +143,18 @@ def _key(run: str | RunKey) -> RunKey:
     return RunKey(job, tick)
 
 
-def how_to_redrive(by: str, args: Mapping[str, Any] | None, per_second: float | None) -> Redrive:
+def how_to_redrive(
+    by: str, args: Mapping[str, Any] | None, per_second: float | None, some: Mapping[str, Any] | None = None
+) -> Redrive:
     """Returns the options of a redrive. Raises UsageError for invalid arguments, or a rate out of range."""
     if per_second is not None and (type(per_second) not in {int, float} or not SLOWEST <= per_second <= FASTEST):
         raise UsageError(
             f"per_second is {quoted(per_second)}: give a rate from {SLOWEST:f} to {FASTEST} runs per second"
         )
-    return Redrive(by, None if args is None else requests.args_text(args), per_second)
+    check_new_args(args, some, "set_arg")
+    return Redrive(
+        by, None if args is None else requests.args_text(args), per_second, requests.args_text(some) if some else None
+    )
 
 
 def why_discarded(by: str, reason: str | None) -> str:
@@ -141,6 +167,8 @@ def redriving(
     store: Store, which: DeadFilter, how: Redrive, *, progress: Progress | None = None, dry_run: bool = False
 ) -> Plan[DeadResult]:
     """Runs dead runs again. Raises UsageError if no handler accepts the new arguments."""
+    if how.arg and not getattr(store, "redrives_arg", False):
+        raise UsageError("this store cannot change single arguments in a redrive: give all of them, with args")
     rate = how.per_second
     if rate:
         which = replace(which, portion=max(100, min(PORTION, round(rate * PAUSE))))
@@ -175,6 +203,7 @@ def _walk(
         result.left |= batch.left
         result.more = result.more or batch.more
         result.misfits |= batch.misfits
+        result.dropped |= batch.dropped
         if progress is not None:
             progress(batch, result.total)
         if rest is not None and rate:

@@ -18,11 +18,12 @@ from rota.sched.client.show import named
 from rota.sched.handlers.signature import by_name
 from rota.sched.model import request as requests
 from rota.sched.model.backfill import Backfill
+from rota.sched.model.dead import DeadResult
 from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from datetime import date, datetime
     from typing import Unpack
 
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.client.redrive import Progress, Which
     from rota.sched.model.backfill import Backfilled
-    from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
     from rota.sched.model.filters import RunKeywords
     from rota.sched.model.job import Call, JobRef
@@ -38,6 +38,14 @@ if TYPE_CHECKING:
     from rota.sched.model.states import State
     from rota.sched.store.views import JobState
     from rota.sched.timing.schedule import When
+
+
+def _warn_if_dropped(change: str, names: Sequence[str], keyword: str) -> None:
+    if names:
+        warn_user(
+            f"{change} has dropped the stored {', '.join(names)}, because args replaces all "
+            f"arguments: to keep the others, give {keyword} (--{keyword.replace('_', '-')} NAME=VALUE)"
+        )
 
 
 class WriteMethods(Base):
@@ -202,18 +210,14 @@ class WriteMethods(Base):
             edited: Edited = yield connection, self.store.borrowed_change(named(target), change)
         else:
             edited = yield from plans.surely(lambda _: self.store.change(named(target), change))
-        if edited.dropped:
-            warn_user(
-                f"the update of job {named(target)} has dropped the stored {', '.join(edited.dropped)}, because args replaces all "
-                "arguments: to keep the others, give arg (--arg NAME=VALUE)"
-            )
+        _warn_if_dropped(f"the update of job {named(target)}", edited.dropped, "arg")
         return edited
 
     @request
     def pause(
         self, target: str | JobRef, *, members: bool = False, by: str | None = None, reason: str | None = None
     ) -> Plan[PauseResult]:
-        """Pauses a job, with its runs that a limit holds. Runs that the broker already has continue.
+        """Pauses a job, with its retries and its runs that a limit holds. A first attempt that the broker already has continues.
 
         Args:
             target: the result of `submit`, the job's id, a unique prefix of the id, its name or its key.
@@ -341,11 +345,13 @@ class WriteMethods(Base):
         return (yield from applying(self.store, app, self.name, prune=prune, dry_run=dry_run))
 
     @request
-    def redrive(
+    def redrive(  # noqa: PLR0913 - the fields of the request
         self,
         *runs: str | RunKey | JobRef,
         everything: bool = False,
+        members_of: str | JobRef | None = None,
         args: Mapping[str, Any] | None = None,
+        set_arg: Mapping[str, Any] | None = None,
         per_second: float | None = None,
         dry_run: bool = False,
         progress: Progress | None = None,
@@ -361,7 +367,9 @@ class WriteMethods(Base):
         Args:
             runs: the runs to redrive, as `JOB@TIME`. A job stands for all its dead runs.
             everything: select all dead runs, without a filter.
-            args: new arguments for the runs, as for `update`.
+            members_of: select the dead members of this job at all depths, instead of runs or filters.
+            args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
+            set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs
@@ -377,15 +385,20 @@ class WriteMethods(Base):
         Raises:
             UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
         """
-        chosen = yield from selecting(self.store, runs, which, everything=everything)
-        how = how_to_redrive(self.name, by_name(args), per_second)
-        return (yield from redriving(self.store, chosen, how, progress=progress, dry_run=dry_run))
+        chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
+        how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg))
+        if chosen is None:
+            return DeadResult()
+        done = yield from redriving(self.store, chosen, how, progress=progress, dry_run=dry_run)
+        _warn_if_dropped("the dry run of the redrive" if dry_run else "the redrive", sorted(done.dropped), "set_arg")
+        return done
 
     @request
     def discard(
         self,
         *runs: str | RunKey | JobRef,
         everything: bool = False,
+        members_of: str | JobRef | None = None,
         reason: str | None = None,
         dry_run: bool = False,
         progress: Progress | None = None,
@@ -395,6 +408,8 @@ class WriteMethods(Base):
 
         Selects the runs in the same way as `redrive`, and takes the same `dry_run` and `progress`.
         """
-        chosen = yield from selecting(self.store, runs, which, everything=everything)
+        chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         why = why_discarded(self.name, reason)
+        if chosen is None:
+            return DeadResult()
         return (yield from discarding(self.store, chosen, why, progress=progress, dry_run=dry_run))

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import MOST
+from rota.sched.base.storable import loads
+from rota.sched.model.edits import with_args
 from rota.sched.model.filters import Selection, by_position, one_line
 
 if TYPE_CHECKING:
@@ -144,6 +146,12 @@ class Redrive:
     """New arguments for the runs, as JSON text."""
     per_second: float | None = None
     """The rate at which the runs are dispatched."""
+    arg: str | None = None
+    """New values for some arguments, as JSON text. Only a store with `redrives_arg` gets them."""
+
+    def args_after(self, old: str) -> str | None:
+        """The new arguments of a run, as JSON text. None if they stay."""
+        return with_args(old, loads(self.arg)) if self.arg else self.args
 
 
 @dataclass(slots=True)
@@ -164,6 +172,8 @@ class DeadResult:
     """The number of dead runs in all batches. Only the first batch has it."""
     rest: DeadFilter | None = None
     """The filter for the next batch. None after the last one."""
+    dropped: set[str] = field(default_factory=set)
+    """The names of the stored arguments that `args` has removed from redriven runs."""
 
     def __len__(self) -> int:
         return len(self.runs)

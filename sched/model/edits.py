@@ -22,7 +22,7 @@ from rota.sched.timing.policies import warn_about
 from rota.sched.timing.schedule import Once, Schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from datetime import datetime
 
     from rota.sched.model.access import Sender
@@ -214,13 +214,28 @@ class Update(Change[Edited]):
         if self.version is not None:
             check_count(self.version, "version")
         check_flags(run_now=self.run_now)
-        if self.args is not None and self.arg is not None:
-            raise UsageError("args and arg: args replaces all arguments, and arg changes some, so give one of them")
-        for values in (self.args, self.arg):
-            if values is not None:
-                requests.args_text(values)
+        check_new_args(self.args, self.arg)
         if self.when is None and not self.parts and self.args is None and not self.arg and not self.run_now:
             raise UsageError("nothing to change: give a schedule, a policy, a queue, args or run_now")
+
+
+def check_new_args(args: Mapping[str, Any] | None, some: Mapping[str, Any] | None, name: str = "arg") -> None:
+    """Raises UsageError unless the new arguments of an update or redrive can be stored. `name` is the keyword of `some`."""
+    if args is not None and some is not None:
+        raise UsageError(f"args and {name}: args replaces all arguments, and {name} changes some, so give one of them")
+    for values in (args, some):
+        if values is not None:
+            requests.args_text(values)
+
+
+def with_args(old: str, some: Mapping[str, Any]) -> str:
+    """Stored arguments with new values for some, as JSON text."""
+    return requests.args_text({**loads(old), **some})
+
+
+def dropped_args(stored: Iterable[str], args: Mapping[str, Any] | None) -> tuple[str, ...]:
+    """The names of the stored arguments that `args` lacks."""
+    return tuple(name for name in stored if args is not None and name not in args)
 
 
 def _check_parts(parts: Mapping[str, Any], when: When | None) -> None:
@@ -275,10 +290,10 @@ class Definition:
 
 def revised(job_id: str, old: Definition, update: Update, now: datetime) -> Definition:
     """Returns the definition of a job after an update at `now`. Raises UsageError if the update is impossible."""
-    args = {**loads(old.args), **update.arg} if update.arg else update.args
+    args = old.args if update.args is None else requests.args_text(update.args)
     new = replace(
         old,
-        args=old.args if args is None else requests.args_text(args),
+        args=with_args(args, update.arg) if update.arg else args,
         queue=update.parts.get("queue", old.queue),
         when=_revised_when(short(job_id), old.when, update, now),
         policy=_revised_policy(old.policy, update.parts),

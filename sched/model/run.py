@@ -51,7 +51,7 @@ class Run(NamedTuple):
     unknown_since: when a worker first lacked the run's handler.
     limits: the limits that the run has to pass (`rota.sched.model.limits.gates`).
     backfill: who has backfilled the tick, and why it was missed.
-    paused_by, paused_reason, paused_at: the pause of a held run whose job has no row.
+    paused_by, paused_reason, paused_at: the pause of a run whose job has no row.
     goes_on: as in `End`.
     app, predecessor, reported_death, reported_handler: see TIES in `rota.sched.model.policy`.
     """

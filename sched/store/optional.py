@@ -17,7 +17,7 @@ from rota.sched.store.user_writes import execute_each
 from rota.sched.store.values import Event, EventView
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from contextlib import AbstractContextManager
 
     import sqlalchemy as sa
@@ -69,6 +69,14 @@ class HeldChanges(Protocol):
         """Changes locked runs that are held."""
         yield from ()
 
+    def note_pause(self, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
+        """Notes who has paused the live runs of a job without a row, when and why. None removes the notes. Returns whether any changed.
+
+        A run keeps its earlier note until a redrive. Its row shows the note, and its next start holds it as paused.
+        """
+        yield from ()
+        return False
+
     def inherit(self, job_id: str, ticks: Sequence[str]) -> Steps[None]:
         """Copies the queue, arguments and policy of a locked job to these locked runs."""
         yield from ()
@@ -96,6 +104,11 @@ class FormerKeys(Protocol):
 
     def lock_former_keys(self, ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
         """Locks the keys that these jobs have lost. Returns for each a value that identifies the key, and the job that has it now."""
+        yield from ()
+        return {}
+
+    def replacements(self, ids: Iterable[str]) -> Steps[dict[str, str]]:
+        """Those of these jobs that `on_conflict="replace"` has replaced while they ran or were dead, each with its replacement."""
         yield from ()
         return {}
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDi
 
 from rota.sched.model.dead import EXACT, cause_of, numbered
 from rota.sched.model.filters import Selection, by_position
-from rota.sched.model.limits.held import is_paused
+from rota.sched.model.limits.held import waits_for_resume
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -270,7 +270,7 @@ class JobView:
     @property
     def state(self) -> str:
         """The state of its latest live run, or else scheduled, paused, dead, or the last outcome."""
-        if self.runs and all(map(is_paused, self.runs)):
+        if self.runs and all(map(waits_for_resume, self.runs)):
             return "paused"
         if self.runs:
             return str(next((run["state"] for run in self.runs if run["state"] != "held"), "held"))

@@ -897,8 +897,8 @@ MUTATIONS = (
     Mutation(
         "a-replaced-job-begins-again",
         0,
-        (Edit(WORKING, "or not ({IS_STOPPED}))", "or true)"),),
-        (CONFORMANCE + "test_a_redrive_does_not_bring_a_replaced_job_back",),
+        (Edit(WORKING, "or not ({IS_STOPPED} or {IS_NOTED}))", "or not ({IS_NOTED}))"),),
+        ("tests/store/test_ways.py::test_a_replacement_that_commits_after_a_hand_back_stops_the_run",),
     ),
     Mutation(
         "a-lost-run-keeps-its-message-under-a-limit",
@@ -1497,7 +1497,7 @@ MUTATIONS = (
     Mutation(
         "crossing-update-drops-in-silence",
         0,
-        (Edit("sched/client/write_methods.py", "if edited.dropped:", "if False:"),),
+        (Edit("sched/client/write_methods.py", "if names:", "if False:"),),
         (f"{CROSSINGS}[400104]",),
     ),
     Mutation(

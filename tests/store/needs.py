@@ -553,7 +553,7 @@ def test_the_counts_of_a_large_batch_are_those_of_its_members(batches: Batches) 
 def test_a_pause_with_members_reaches_all_depths_and_those_that_are_added(batches: Batches) -> None:
     last = batches.submit(Submission(_call("b"), needs=[_call("a"), Submission(_call("c"), after(60))]))
     assert batches.start() == ["a"]
-    assert batches.client.pause(last, members=True).members == 2
+    assert batches.client.pause(last, members=True).members == 3
     batches.add("a", "d", needs=[_call("e")])
     batches.end("a")
     batches.house.bed.pass_time(70)
@@ -578,6 +578,7 @@ def test_the_members_of_a_cancelled_job_can_be_paused_and_resumed(batches: Batch
     batches.client.cancel(last)
     assert (batches.client.pause(last, members=True).members, batches.start()) == (1, [])
     assert (batches.client.resume(last, members=True).members, batches.start()) == (1, ["a"])
+    batches.end("a")
     with pytest.raises(NotFound, match="no future"):
         batches.client.pause(last, members=True)
 

@@ -6,13 +6,15 @@ This module reads the store, and puts the reasons in order. They come from `live
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import id_range, key_or_run, short, split_run
 from rota.sched.client.explain.ended import dead, forgotten, past
-from rota.sched.client.explain.live import of_run
+from rota.sched.client.explain.live import full_gates, of_run, stuck_before
 from rota.sched.client.explain.needs import of_member, of_waiter, with_dead_member
 from rota.sched.client.explain.reasons import Reason as Reason
 from rota.sched.client.explain.reasons import trouble
@@ -37,6 +39,8 @@ MOST = 5
 """The most live runs that are explained one by one, and the most dead ones."""
 FOLLOWED = 20
 """An explanation follows this many steps of a chain."""
+SEARCHED = 1000
+"""The most running runs among which an explanation looks for those that keep a slot."""
 _SHARED = ("paused", "no_scheduler", "no_worker", "queue_full")
 """The causes that several runs of a job can share, so that each is named once."""
 
@@ -113,11 +117,24 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         view = JobView(span.low, None)
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
     status = known or (yield from single(store.status()))
-    reasons = [*explain(view, status, target, schedule), *(yield from _of_members(store, view, status))]
+    reasons = explain((yield from _with_replacement(store, view)), status, target, schedule)
+    if gates := [gate for run in view.runs[:MOST] for gate in full_gates(run)]:
+        running = yield store.find("run", Filter(state="running", limit=SEARCHED))
+        reasons += islice(stuck_before(gates, running.rows), MOST)
+    reasons += yield from _of_members(store, view, status)
     if view.needs and view.needs["blocking"] == 1:
         member = yield from single(store.show(view.needs["dead"][0], None, 1))
+        member = yield from _with_replacement(store, member)
         reasons = [with_dead_member(each, member) for each in reasons]
     return view, reasons
+
+
+def _with_replacement(store: Any, view: JobView) -> Plan[JobView]:
+    """If the job is replaced, its live and dead runs get `replaced_by`."""
+    if not (view.runs or view.dead) or not hasattr(store, "replacements"):
+        return view
+    by = {"replaced_by": (yield transaction(reads=True)(store.replacements)([view.id])).get(view.id)}
+    return replace(view, runs=[run | by for run in view.runs], dead=[run | by for run in view.dead])
 
 
 def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Reason]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import duration_text, seconds_between, shifted
+from rota.sched.base.ids import short
 from rota.sched.client.explain.reasons import Reason, job_name, run_id, run_text, span_text, time_text
 from rota.sched.client.show import is_tick_of
 from rota.sched.model.attempts import is_spoiled
@@ -28,6 +29,9 @@ _CATCHING_UP = 60.0
 
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
+    if run.get("replaced_by"):
+        text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
+        return Reason("dead", text, f"rota discard {run_id(run)}")
     if is_spoiled(run.get("errors")):
         text += " Its transaction has committed, so submit a job for the rest of its work."
         return Reason("dead", text, f"rota discard {run_id(run)}")

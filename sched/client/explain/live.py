@@ -20,7 +20,7 @@ from rota.sched.client.explain.reasons import (
     unserved,
 )
 from rota.sched.model.attempts import WORKS_ON
-from rota.sched.model.limits.held import is_paused
+from rota.sched.model.limits.held import is_paused, waits_for_resume
 from rota.sched.model.policy import stored_field
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ def of_run(run: Row, job: Row | None, status: StatusView) -> list[Reason]:
     state: State = run["state"]
     match state:
         case "held":
-            found = [*_paused(run, job), *_in_store(run, status, due=True), *_refused(run), *_held(run)]
+            found = [*_in_store(run, status, due=True), *_refused(run), *_held(run)]
         case "retrying":
             found = _retrying(run, status)
         case "running":
@@ -46,7 +46,7 @@ def of_run(run: Row, job: Row | None, status: StatusView) -> list[Reason]:
             found = [first._replace(text=first.text + _interrupted(run)), *others]
         case _:
             assert_never(state)
-    return found
+    return [*_paused(run, job), *found]
 
 
 def _in_store(run: Row, status: StatusView, *, due: bool) -> Iterator[Reason]:
@@ -79,11 +79,13 @@ def _refused(run: Row) -> Iterator[Reason]:
 
 
 def _paused(run: Row, job: Row | None) -> Iterator[Reason]:
-    if is_paused(run) and not (job and job["paused"]):
+    if (is_paused(run) or run.get("paused_by")) and not (job and job["paused"]):
         text = f"{run_text(run)} waits, because its job is paused."
         if run.get("paused_by"):
             why = f": {run['paused_reason']}" if run["paused_reason"] else ""
             text = f"{run['paused_by']} paused it at {time_text(run['paused_at'])}{why}."
+        if not waits_for_resume(run):
+            text += " This attempt goes on, and a further one waits for the resume."
         yield Reason("paused", text, f"rota resume {short(run['job_id'])}")
 
 
@@ -137,7 +139,7 @@ def _retrying(run: Row, status: StatusView) -> list[Reason]:
     text = f"Attempt {run['attempt']} of {run_text(run, 'the')} {why}."
     if error.get("interruption"):
         text = f"{run_text(run)} waits, because {error['message']}."
-    again = f"The next attempt starts at {time_text(run['retry_at'])}."
+    again = f"The next attempt starts at {time_text(run['retry_at'])}{' or after the resume' * waits_for_resume(run)}."
     found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]
     found = found or [Reason("retrying", f"{text} {again}", f"rota {'show' if due else 'retry'} {run_id(run)}")]
     if run["ready_at"]:
@@ -148,17 +150,40 @@ def _retrying(run: Row, status: StatusView) -> list[Reason]:
 def _running(run: Row, status: StatusView) -> Reason:
     member = next((each for each in status.members if each["id"] == run["owner"]), None)
     since = f"{time_text(run['begun_at'])}, {span_text(run['begun_at'], status.now)} ago"
+    stop = f"Job {short(run['replaced_by'])} has replaced it" if run.get("replaced_by") else ""
+    stop = stop or (f"It was {run['cancel_reason']}" if run.get("cancel_reason") else "")
+    stop = stop and f" {stop}, so it gets no further attempt."
     if member is None or member["state"] != "live":
-        text = f"{run_text(run)} began at {since}. Its worker {run['owner']} sends no heartbeats, so another one will run it again."
+        fate = "it will end as cancelled" if stop else "another one will run it again"
+        text = f"{run_text(run)} began at {since}. Its worker {run['owner']} sends no heartbeats, so {fate}.{stop}"
         return Reason("worker_gone", text, "rota status")
     where = f"worker {member['id']} on {member['host']} (pid {member['pid']})"
-    if isinstance(run.get("progress"), dict) and run["progress"].get("note") == WORKS_ON:
+    if _works_on(run):
         text = f"{run_text(run)} has failed, but {WORKS_ON}. It counts for overlap and limits until that ends, or {where} is restarted."
         return Reason("running", text, "rota status")
     beat = f"Its last heartbeat came {rough_text(member['beat_s'])} ago."
     return Reason(
-        "running", f"{run_text(run)} began at {since}, on {where}. {beat}", f"rota cancel {run_id(run)} --running"
+        "running", f"{run_text(run)} began at {since}, on {where}. {beat}{stop}", f"rota cancel {run_id(run)} --running"
     )
+
+
+def _works_on(run: Row) -> bool:
+    return isinstance(run.get("progress"), dict) and run["progress"].get("note") == WORKS_ON
+
+
+def full_gates(run: Row) -> list[list[str]]:
+    """The gates at which a held run waits until other runs have ended."""
+    causes = (run["waits"].get("all") or [run["waits"]]) if run["state"] == "held" else []
+    full = {cause["limit"] for cause in causes if (cause["why"] or "").endswith("are active")}
+    return [gate for gate in (run["limits"] or [])[1:] if gate[0] in full]
+
+
+def stuck_before(gates: list[list[str]], running: list[Row]) -> Iterator[Reason]:
+    """Names the runs that keep a slot at one of these gates although they have failed."""
+    for run in filter(_works_on, running):
+        if name := next((gate[0] for gate in (run["limits"] or [])[1:] if gate in gates), None):
+            text = f"Run {run_id(run)} has failed, but {WORKS_ON}. It counts for limit {name} until that ends, or its worker is restarted."
+            yield Reason("works_on", text, f"rota explain {run_id(run)}")
 
 
 def _last_error(run: Row) -> Row:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import short
 from rota.sched.client.explain.ended import dead as of_dead
 from rota.sched.client.explain.reasons import Reason
-from rota.sched.model.attempts import is_spoiled
 
 if TYPE_CHECKING:
     from rota.sched.store.status import StatusView
@@ -52,8 +51,8 @@ def of_member(view: JobView, member: str, reason: Reason) -> Reason:
 
 
 def with_dead_member(reason: Reason, member: JobView) -> Reason:
-    """A member that has failed after its completion cannot be redriven, so its own remedy applies."""
-    if reason.code != "dead_member" or not (member.dead and is_spoiled(member.dead[0].get("errors"))):
+    """A member that is replaced, or has failed after its completion, cannot be redriven. Its own remedy applies."""
+    own = of_dead(member.dead[0]) if member.dead else None
+    if reason.code != "dead_member" or own is None or own.remedy.startswith("rota redrive"):
         return reason
-    own = of_dead(member.dead[0])
     return Reason(reason.code, f"{reason.text} {own.text}", own.remedy)

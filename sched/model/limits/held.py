@@ -43,6 +43,18 @@ def is_paused(run: Mapping[str, Any]) -> bool:
     return bool(run["state"] == "held" and run["limits"] and run["limits"][0] == NO_QUEUE)
 
 
+def waits_for_resume(run: Mapping[str, Any]) -> bool:
+    """Whether a live run is paused, or will be when its start comes."""
+    return is_paused(run) or bool(run.get("paused_by") and run["state"] != "running" and not is_first_attempt(run))
+
+
+def is_first_attempt(run: Mapping[str, Any]) -> bool:
+    """Whether the first attempt of a run is on its way to a worker, or runs. A pause does not recall it."""
+    if run["state"] == "running":
+        return not run["errors"] and run["attempt"] <= 1
+    return run["state"] == "waiting" and not (run["begun_at"] or run["lineage"])
+
+
 def paused(run: Mapping[str, Any], by: str | None = None, at: str | None = None, reason: str | None = None) -> HeldRun:
     """A held run that is paused. Only a run whose job has no row records who has paused it, when and why."""
     return HeldRun(run["scheduled_for"], with_queue(run["limits"], NO_QUEUE), by, at, reason)

@@ -223,8 +223,8 @@ class _Apply:
 
 
 def _pause_of_runs(store: Applying, job_id: str | None) -> Steps[list[Any] | None]:
-    """Who has paused the held runs of an ended schedule, and why."""
-    runs = (yield from store.rows("run", Filter(job=job_id, state="held", limit=None))) if job_id else []
+    """Who has paused the runs of an ended schedule, and why."""
+    runs = (yield from store.rows("run", Filter(job=job_id, limit=None))) if job_id else []
     return next(([run["paused_by"], run["paused_reason"]] for run in runs if run.get("paused_by")), None)
 
 

@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import RunKey, short
+from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
+from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
@@ -39,6 +41,7 @@ class DeadRow(NamedTuple):
     redrives: how often it was redriven.
     revived: whether its tick is alive again.
     spoiled: whether it has failed only after its completion.
+    args: its arguments, as JSON text.
     """
 
     job_id: str
@@ -49,6 +52,7 @@ class DeadRow(NamedTuple):
     redrives: int
     revived: bool
     spoiled: bool = False
+    args: str = "{}"
 
 
 class Burying(Keys, Protocol):
@@ -72,7 +76,7 @@ class Burying(Keys, Protocol):
 
 def redrive(store: Burying, which: DeadFilter, how: Redrive, write: Write) -> Steps[DeadResult]:
     """Redrives one batch of dead runs with `write`."""
-    batch, written = yield from _take(store, which, write, how.args)
+    batch, written = yield from _take(store, which, write, how)
     if batch.rest is not None and written:
         pause = timedelta(seconds=1 / how.per_second if how.per_second else 0.0)
         batch.rest = replace(batch.rest, ready_from=max(written.values()) + pause)
@@ -89,7 +93,7 @@ def _take(
     store: Burying,
     which: DeadFilter,
     write: Write,
-    args: str | None = None,
+    how: Redrive | None = None,
     *,
     alive: bool = False,
 ) -> Steps[tuple[DeadResult, dict[RunKey, datetime]]]:
@@ -97,12 +101,16 @@ def _take(
     batch = DeadResult()
     keys = yield from _resolved(store, which, batch)
     rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
-    misfits = yield from _misfits(store, {row.handler for row in rows}, args)
-    _choose(rows, which, batch, misfits, alive=alive)
+    misfits = (yield from _misfits(store, rows, how)) if how else {}
+    replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
+    _choose(rows, which, batch, misfits, replaced, alive=alive)
     back = set() if alive else (yield from _one_of_each_key(store, batch))
     written = (yield from write(batch.runs)) if batch.runs else {}
     for key in written.keys() & back:
         yield from store.give_key_back(key.job_id)
+    if how and how.args:
+        stored = {name for row in rows if row[:2] in written for name in loads(row.args)}
+        batch.dropped.update(dropped_args(stored, loads(how.args)))
     if written and store.keeps_needs:
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from pass_on_end(store, ids if alive else [])
@@ -134,8 +142,14 @@ def _one_of_each_key(store: Burying, batch: DeadResult) -> Steps[set[RunKey]]:
     return {key for key in batch.runs if key.job_id in lost}
 
 
-def _choose(
-    rows: Sequence[DeadRow], which: DeadFilter, batch: DeadResult, misfits: dict[str, str], *, alive: bool
+def _choose(  # noqa: PLR0913 - the reasons to leave a run
+    rows: Sequence[DeadRow],
+    which: DeadFilter,
+    batch: DeadResult,
+    misfits: dict[DeadRow, str],
+    replaced: dict[str, str],
+    *,
+    alive: bool,
 ) -> None:
     """Sorts a batch into `runs`, and `left` with the reasons. `alive` also takes those that must not run again."""
     for row in rows:
@@ -144,9 +158,11 @@ def _choose(
             continue
         if which.max_redrives is not None and row.redrives >= which.max_redrives:
             batch.left[key] = SPARED
-        elif row.handler in misfits:
-            batch.left[key] = misfits[row.handler]
-            batch.misfits.add(misfits[row.handler])
+        elif row.job_id in replaced:
+            batch.left[key] = f"job {replaced[row.job_id]} has replaced it, so it never runs again: discard it"
+        elif row in misfits:
+            batch.left[key] = misfits[row]
+            batch.misfits.add(misfits[row])
         elif (row.revived or row.spoiled) and not alive:
             batch.left[key] = ALIVE if row.revived else TOOK_EFFECT
         elif len(batch) < which.limit:
@@ -204,20 +220,19 @@ def _check_names(store: Burying, which: DeadFilter, *, known: bool) -> Steps[Non
                 raise
 
 
-def _misfits(store: Burying, names: set[str], args: str | None) -> Steps[dict[str, str]]:
-    """The handlers that cannot take the new arguments (JSON text), with the reason.
+def _misfits(store: Burying, rows: Sequence[DeadRow], how: Redrive) -> Steps[dict[DeadRow, str]]:
+    """The runs whose handler cannot take their new arguments, with the reason.
 
     Does not check a handler if no worker has announced it, or if several apps have it.
     """
-    misfits: dict[str, str] = {}
-    if args is None:
-        return misfits
-    for name, row in (yield from store.known_handlers(sorted(names))).items():
+    misfits: dict[DeadRow, str] = {}
+    known = (yield from store.known_handlers(sorted({row.handler for row in rows}))) if how.args or how.arg else {}
+    for row in rows:
         try:
-            if not row.rivals:
-                check_args(row.schema, json.loads(args), name)
+            if (handler := known.get(row.handler)) and not handler.rivals:
+                check_args(handler.schema, json.loads(str(how.args_after(row.args))), row.handler)
         except UsageError as error:
-            misfits[name] = str(error)
+            misfits[row] = str(error)
     return misfits
 
 

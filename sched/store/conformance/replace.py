@@ -109,9 +109,12 @@ def test_a_redrive_does_not_bring_a_replaced_job_back(house: House, *, dies_firs
     assert key.jobs_that_begin() == [new.id]
     house.bed.pass_time(9 * _DAY)
     house.keep_house()
-    house.run(house.store.redrive(DeadFilter(keys=[key.attempt.key]), Redrive("me@here")))
+    done = house.run(house.store.redrive(DeadFilter(keys=[key.attempt.key]), Redrive("me@here")))
     assert key.jobs_that_begin() == []
-    key.assert_replaced_by(new)
+    if done.runs:  # a store without `replacements` finds out at the start
+        key.assert_replaced_by(new)
+    else:
+        assert (house.shown(key.old.id).state, new.id in done.left[key.attempt.key]) == ("dead", True)
 
 
 def test_a_replacement_is_not_said_to_wait_for_a_job_that_was_only_redriven(house: House) -> None:

@@ -281,6 +281,15 @@ create table rota.cancelled_run (           -- runs that were cancelled during a
   primary key (job_id, scheduled_for)
 );
 
+create table rota.paused_run (              -- runs that were paused when their job had no row; their next start holds them
+  job_id uuid not null,                     -- it is apart from `run` for the same reason as `cancelled_run`
+  scheduled_for timestamptz not null,
+  paused_by text not null,
+  paused_at timestamptz not null,
+  paused_reason text,
+  primary key (job_id, scheduled_for)
+);
+
 create table rota.former_key (              -- keys that `on_conflict="keep"` has taken from dead jobs; a redrive gives them back
   job_id uuid primary key,
   scope text not null,

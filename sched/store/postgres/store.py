@@ -120,6 +120,7 @@ class PostgresStore(Base):
     lock_pause = staticmethod(changes.lock_pause)
     write_pause = staticmethod(changes.write_pause)
 
+    note_pause = staticmethod(held.note_pause)
     lock_unpublished = staticmethod(held.lock_unpublished)
     unclaim = staticmethod(held.unclaim)
     write_held = staticmethod(held.write_held)
@@ -138,6 +139,8 @@ class PostgresStore(Base):
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
     note_former = staticmethod(on_conflict.note_former)
+    redrives_arg = True
+    replacements = staticmethod(on_conflict.replacements)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
     give_key_back = staticmethod(on_conflict.give_key_back)
     runner = staticmethod(on_conflict.runner)

@@ -53,7 +53,7 @@ def begin(
             unknown.append((run, dispatch))
         elif run.may_begin(dispatch, now):
             ready.append((yield from _with_checkpoint(run)))
-    paused = yield from hold_paused([run for run in ready if any(getattr(run, name) for name in _MAY_BE_PAUSED)])
+    paused = yield from hold_paused([run for run in ready if _may_be_paused(run)])
     runs |= paused
     paced, early = yield from _count_starts(store, [run for run in ready if run.key not in paused])
     ready = [run for run in ready if run.key not in paused and run.key not in early]
@@ -72,6 +72,11 @@ def begin(
             refused[run.key] = refused[run.key]._replace(seconds=max(pause, refused[run.key].seconds))
     deaths = [run.to_death() for run in missing if not run.live]
     return Begins([run.to_begun()._replace(paced=run.key in paced) for run in begun], refused, len(late), deaths)
+
+
+def _may_be_paused(run: Run) -> bool:
+    """A redrive removes the pause that a run has on its own, so a redriven run that has one was paused later."""
+    return any(getattr(run, name) for name in _MAY_BE_PAUSED) or bool(run.lineage and run.paused_by)
 
 
 def _count_starts(store: Base, runs: Iterable[Run]) -> Steps[tuple[Collection[RunKey], dict[RunKey, float]]]:

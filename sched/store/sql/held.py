@@ -59,6 +59,14 @@ def write_held(store: Base, job_id: str, runs: Sequence[HeldRun]) -> Steps[None]
     yield from store.write(changed)
 
 
+def note_pause(store: Base, job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
+    by, at, reason = who or (None, None, None)
+    runs = yield from store.lock_runs(_r.ended_at.is_(None), job=job_id)
+    runs = [run for run in runs if (run.paused_by is None) != (who is None)]
+    yield from store.write(run._replace(paused_by=by, paused_at=at, paused_reason=reason) for run in runs)
+    return bool(runs)
+
+
 def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
     ((queue, args, policy),) = yield Query(sa.select(_j.queue, _j.args, _j.policy).where(_j.id == job_id))
     runs = (yield from store.runs_of([RunKey(job_id, tick) for tick in ticks])).values()
@@ -68,21 +76,22 @@ def inherit(store: Base, job_id: str, ticks: Sequence[str]) -> Steps[None]:
 
 
 def hold_paused(runs: Sequence[Run]) -> Steps[dict[RunKey, Run]]:
-    """Holds those of these locked runs that the pause of their schedule stops, and returns them.
+    """Holds those of these locked runs that the pause of their job stops, and returns them.
 
     Triggers and redrives during the pause are due after it, and go on. A change that has locked the schedule may be a resume which
     has not seen the run. The run then only waits for another turn.
     """
     since = dict((yield from in_portions(_PAUSED, {run.job_id for run in runs})))
-    stopped = [run for run in runs if (at := since.get(run.job_id)) and (run.due_at < at or run.backfill)]
+    stopped = [
+        run for run in runs if run.paused_by or ((at := since.get(run.job_id)) and (run.due_at < at or run.backfill))
+    ]
     if not stopped:
         return {}
     locked = dict((yield Query(_PAUSED.with_for_update(skip_locked=True), {"keys": sorted(since)})))
     held = {}
-    for (
-        run
-    ) in stopped:  # a held run needs a gate: one without limits gets that of its job, until it passes its limits again
+    # A held run needs a gate. One without limits gets that of its job, until it passes its limits again.
+    for run in stopped:
         limits = json.loads(str(run.limits or gates((), run, alone=True)))
-        held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.job_id in locked else run.queue))
+        held[run.key] = run.held(with_queue(limits, NO_QUEUE if run.paused_by or run.job_id in locked else run.queue))
     yield from Base.replace_rows([*held.values()])
     return held

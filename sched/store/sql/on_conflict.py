@@ -26,9 +26,9 @@ _FORMER = sa.select(t.former_key).where(t.former_key.c.job_id.in_(KEYS))
 _MARKS = sa.select(t.replaced_job).where(t.replaced_job.c.job_id.in_(KEYS))
 
 
-def replacements(jobs: Iterable[str]) -> Steps[dict[str, str]]:
+def replacements(ids: Iterable[str]) -> Steps[dict[str, str]]:
     """Those of these jobs that are replaced, each with its replacement."""
-    return dict((yield from in_portions(_MARKS, set(jobs))))
+    return dict((yield from in_portions(_MARKS, set(ids))))
 
 
 def without_stopped(runs: Iterable[Run], now: str) -> Steps[dict[RunKey, Run]]:

@@ -55,7 +55,7 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
 
     def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
         dead = enumerate((yield from _locked(store, keys)))
-        again = [run.redriven(how.by, how.args, now, shifted(start, n * spacing)) for n, run in dead]
+        again = [run.redriven(how.by, how.args_after(run.args), now, shifted(start, n * spacing)) for n, run in dead]
         yield from store.write(again)
         return {run.key: datetime.fromisoformat(run.due_at) for run in again}
 
@@ -161,4 +161,4 @@ def _dead_row(run: Run, which: DeadFilter) -> DeadRow:
     matches = passes(run, which)
     redrives = len(json.loads(run.lineage or "[]"))
     died_at = datetime.fromisoformat(str(run.ended_at))
-    return DeadRow(*run.key, died_at, run.handler, matches, redrives, revived=False, spoiled=run.spoiled)
+    return DeadRow(*run.key, died_at, run.handler, matches, redrives, revived=False, spoiled=run.spoiled, args=run.args)

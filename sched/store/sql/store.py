@@ -131,6 +131,7 @@ class SqlStore(Base):
     lock_pause = changes.lock_pause
     write_pause = changes.write_pause
 
+    note_pause = held.note_pause
     lock_unpublished = held.lock_unpublished
     unclaim = held.unclaim
     write_held = held.write_held
@@ -154,6 +155,8 @@ class SqlStore(Base):
     note_replaced = staticmethod(on_conflict.note_replaced)
     note_runner = staticmethod(on_conflict.note_runner)
     note_former = staticmethod(on_conflict.note_former)
+    redrives_arg = True
+    replacements = staticmethod(on_conflict.replacements)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
     give_key_back = on_conflict.give_key_back
     runner = staticmethod(on_conflict.runner)

@@ -20,7 +20,7 @@ from rota.sched.store.common.forbid_commit import causes
 
 _IN_BOTH = "need job run key expected event handler served run_checkpoint former_name applied_schedule replaced_job key_runner former_key latest_start regating"
 _OF_TESTS = {
-    "postgresql": ("rota.", f"{_IN_BOTH} dead history limits run_progress cancelled_run"),
+    "postgresql": ("rota.", f"{_IN_BOTH} dead history limits run_progress cancelled_run paused_run"),
     "sqlite": ("rota_", f"{_IN_BOTH} limit"),
 }
 """The prefix and the names of the tables that a test can fill."""

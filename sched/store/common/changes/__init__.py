@@ -59,7 +59,7 @@ def _cancel(store: Changing, job_id: str, tick: str | None, change: Cancel) -> S
 
 
 def _change_claimed(store: Changing, job_id: str, change: Change[Any]) -> Steps[Any]:
-    """Changes a job that has no row, if limits hold its runs. `find_job` has checked the sender's rights."""
+    """Changes a job that has no row, through its live runs. `find_job` has checked the sender's rights."""
     taken = not isinstance(change, Resume) and (yield from take_back(store, job_id))
     if taken and isinstance(change, Update) and change.version is not None:
         raise Conflict(

@@ -230,7 +230,7 @@ class LockedJob:
             runs=len(settled.fire),
             skipped=len(settled.skipped),
             run=run,
-            dropped=tuple(name for name in self.row.args if change.args is not None and name not in change.args),
+            dropped=edits.dropped_args(self.row.args, change.args),
         )
 
     def _check_update(self, new: Definition, change: Update) -> Steps[None]:

@@ -6,6 +6,8 @@
 | belongs to a schedule | it is paused with the schedule | it gets the new definition, unless it has begun before |
 | is any other run, such as a retry | it records the pause itself | refused |
 
+A run that is not held, and whose job has no row, gets a note of the pause. It is held when its next start comes.
+
 Each function locks the runs first. So admission either has started a run before the change, or sees the change.
 """
 
@@ -50,7 +52,7 @@ def _unpublished(store: Holding, job_id: str) -> Steps[list[Row]]:
 def take_back(store: Holding, job_id: str) -> Steps[bool]:
     """Turns the run of a one-off job into a job again, if it has never begun. Returns whether it did."""
     runs = yield from _unpublished(store, job_id)
-    if len(runs) != 1 or not held.is_untouched(runs[0]) or held.is_paused(runs[0]):
+    if len(runs) != 1 or not held.is_untouched(runs[0]) or held.is_paused(runs[0]) or runs[0].get("paused_by"):
         return False
     if (yield from _is_tick(store, runs[0])):
         return False
@@ -76,19 +78,25 @@ def _is_tick(store: Holding, run: Row) -> Steps[bool]:
 
 
 def pause_runs(store: Holding, job_id: str, change: Pause | Resume) -> Steps[PauseResult | None]:
-    """Pauses or resumes the held runs of a job that has no row. None if it has no such run."""
-    runs = [run for run in (yield from _unpublished(store, job_id)) if run["state"] == "held"]
-    if not runs:
-        return None
-    paused = [run for run in runs if held.is_paused(run)]
+    """Pauses or resumes the runs of a job that has no row. None if it is too late for that."""
     if not isinstance(change, Pause):
+        noted = yield from store.note_pause(job_id, None)  # first, so that no start holds a run after this has looked
+        runs = [run for run in (yield from _unpublished(store, job_id)) if run["state"] == "held"]
+        paused = [run for run in runs if held.is_paused(run)]
         yield from store.write_held(job_id, [held.resumed(run) for run in paused])
-        return PauseResult(job_id, paused=False, changed=bool(paused))
-    now = rfc3339((yield from store.clock()))
-    earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in paused if run["paused_by"]]
-    who = earlier[0] if earlier else (change.by, now, change.reason or None)
-    yield from store.write_held(job_id, [held.paused(run, *who) for run in runs if not held.is_paused(run)])
-    return PauseResult(job_id, True, len(paused) < len(runs), *who)
+        return PauseResult(job_id, paused=False, changed=noted or bool(paused)) if noted or runs else None
+    going = [
+        run for run in (yield from _unpublished(store, job_id)) if run["state"] == "held" and not held.is_paused(run)
+    ]
+    runs = yield from store.rows("run", Filter(job=job_id, limit=None))
+    earlier = [(run["paused_by"], run["paused_at"], run["paused_reason"]) for run in runs if run.get("paused_by")]
+    if not (change.members or earlier) and all(map(held.is_first_attempt, runs)):
+        return None
+    who = earlier[0] if earlier else (change.by, rfc3339((yield from store.clock())), change.reason or None)
+    noted = yield from store.note_pause(job_id, who)
+    yield from store.write_held(job_id, [held.paused(run, *who) for run in going])
+    changed = bool(going) or (noted and not earlier)
+    return PauseResult(job_id, True, changed, *who) if changed or earlier or any(map(held.is_paused, runs)) else None
 
 
 def pause_ticks(store: Holding, job_id: str) -> Steps[None]:

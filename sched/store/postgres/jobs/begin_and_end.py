@@ -43,7 +43,7 @@ from rota.sched.store.postgres.fragments import (
     whole_policy,
     with_error,
 )
-from rota.sched.store.postgres.jobs.held import IS_PAUSED, hold_paused
+from rota.sched.store.postgres.jobs.held import IS_NOTED, IS_PAUSED, hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import IS_STOPPED, drop_stopped
 from rota.sched.store.postgres.jobs.rates import count_starts
 from rota.sched.store.transaction import Query, Steps, transaction
@@ -80,7 +80,7 @@ _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
     and (r.state = 'waiting' or (r.state = 'retrying' and r.retry_at <= clock_timestamp()))
     and (r.expires_at is null or r.expires_at > clock_timestamp())
     and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
-    and (num_nonnulls({columns(checked_again("cancel", "key"), "r")}) = 0 or not ({IS_STOPPED}))
+    and (num_nonnulls({columns(checked_again("cancel", "key"), "r")}) = 0 or not ({IS_STOPPED} or {IS_NOTED}))
     and (num_nonnulls({columns(checked_again("pause"), "r")}) = 0 or not ({IS_PAUSED}))
     and {_FREE}"""
 _PACED = "(r.paced and r.limits is not null)"

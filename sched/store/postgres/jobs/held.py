@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import RunKey
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.held import NO_QUEUE
-from rota.sched.store.postgres.fragments import HELD, IDLE, JOB_TO_RUN, SAME_JOB, SAME_RUN, array, tick
+from rota.sched.store.postgres.fragments import HELD, IDLE, JOB_TO_RUN, SAME_RUN, array, tick
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -48,21 +48,33 @@ from rota.job j where j.id = %(id)s and r.job_id = %(id)s and r.scheduled_for = 
 _PAUSES = "j.paused_by is not null and j.paused and (r.due_at < j.paused_at or r.backfill is not null)"
 """Whether the pause of schedule `j` stops its run `r`. Triggers and redrives during the pause are due after it."""
 IS_PAUSED = f"(select {_PAUSES} from rota.job j where j.id = r.job_id) is true"
+NOTED = "(select p.{1} from rota.paused_run p where p.job_id = {0}.job_id and p.scheduled_for = {0}.scheduled_for)"
+"""SQL for a column of the pause that a run has on its own. Null if it has none."""
+IS_NOTED = f"{NOTED.format('r', 'paused_by')} is not null"
 
-# A change that has locked the schedule may be a resume which has not seen the run. The run then only waits for another turn.
+NOTE_PAUSE = """
+insert into rota.paused_run select job_id, scheduled_for, %(by)s, %(at)s, %(reason)s from rota.run where job_id = %(id)s
+order by scheduled_for on conflict do nothing returning 1
+"""
+FORGET_PAUSE = "delete from rota.paused_run where job_id = %(id)s returning 1"
+
+# A change that has locked the schedule or the note may be a resume which has not seen the run. The run then only waits for another turn.
 # A held run needs a gate. One without limits gets that of its job, until it passes its limits again.
 _GATES = f"coalesce(r.limits::jsonb, jsonb_build_array(r.queue, jsonb_build_array('{JOB}' || r.job_id, '')))"
 HOLD_PAUSED = f"""
 with stopped as materialized (
   select x.id, x.tick from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick) cross join lateral (
-    select from rota.job j join rota.run r on {SAME_RUN}
-    where {SAME_JOB} and {_PAUSES} and r.{IDLE} for update of r skip locked) found
+    select from rota.run r where {SAME_RUN} and r.{IDLE} and ({IS_PAUSED} or {IS_NOTED}) for update of r skip locked) found
 ),
 locked as materialized (
   select id from rota.job where id = any(array(select id from stopped)) and paused for share skip locked
+),
+noted as materialized (
+  select job_id from rota.paused_run where job_id = any(array(select id from stopped)) for share skip locked
 )
 update rota.run r set state = 'held', ready_at = {HELD}, dispatch = 0, retry_at = null,
-  limits = (case when x.id in (select id from locked) then jsonb_set({_GATES}, '{{0}}', '"{NO_QUEUE}"') else {_GATES} end)::text
+  limits = (case when x.id in (select id from locked union all select job_id from noted)
+    then jsonb_set({_GATES}, '{{0}}', '"{NO_QUEUE}"') else {_GATES} end)::text
 from stopped x where {SAME_RUN} returning r.job_id::text, {tick("r.scheduled_for")}
 """
 
@@ -82,11 +94,18 @@ def write_held(job_id: str, runs: Sequence[HeldRun]) -> Steps[None]:
         )
 
 
+def note_pause(job_id: str, who: tuple[str, str, str | None] | None) -> Steps[bool]:
+    by, at, reason = who or (None, None, None)
+    return bool(
+        (yield Query(NOTE_PAUSE if who else FORGET_PAUSE, {"id": job_id, "by": by, "at": at, "reason": reason}))
+    )
+
+
 def inherit(job_id: str, ticks: Sequence[str]) -> Steps[None]:
     yield Query(INHERIT, {"id": job_id, "ticks": array(ticks)})
 
 
 def hold_paused(runs: Sequence[Dispatch | RunKey]) -> Steps[set[RunKey]]:
-    """Holds those of these runs that the pause of their schedule stops, and returns them."""
+    """Holds those of these runs that the pause of their job stops, and returns them."""
     keys = {"ids": array(run.job_id for run in runs), "ticks": array(run.scheduled_for for run in runs)}
     return {RunKey(*row) for row in (yield Query(HOLD_PAUSED, keys))} if runs else set()

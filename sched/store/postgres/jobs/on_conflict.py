@@ -20,7 +20,7 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterable, Sequence
 
 _OF_KEY = "where scope = %s and key = %s"
 LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > 'epoch' for update"
@@ -33,6 +33,8 @@ select exists (select from rota.job where id = %(id)s) or exists (select from ro
 NOTE_REPLACED = """
 insert into rota.replaced_job (job_id, replacement) values (%s, %s) on conflict (job_id) do update set replacement = excluded.replacement
 """
+
+REPLACEMENTS = "select job_id::text, replacement::text from rota.replaced_job where job_id = any(%s::uuid[])"
 
 NOTE_RUNNER = """
 insert into rota.key_runner (scope, key, job_id) values (%s, %s, %s) on conflict (scope, key) do update set job_id = excluded.job_id
@@ -118,6 +120,10 @@ def is_there(job_id: str) -> Steps[bool]:
 
 def note_replaced(job_id: str, replacement: str) -> Steps[None]:
     yield Query(NOTE_REPLACED, [job_id, replacement])
+
+
+def replacements(ids: Iterable[str]) -> Steps[dict[str, str]]:
+    return dict((yield Query(REPLACEMENTS, [array(ids)])))
 
 
 def note_runner(job: NewJob, runner: str) -> Steps[None]:

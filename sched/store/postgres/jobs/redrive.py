@@ -37,7 +37,7 @@ select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
   (%(error)s::text is null or {mentions()})
     and (%(cause)s::text is null or {HAS_CAUSE}),
   coalesce(jsonb_array_length(d.lineage), 0),
-  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {IS_SPOILED}
+  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {IS_SPOILED}, d.args::text
 from ({rows}) d order by {_ORDER}
 """
 
@@ -68,11 +68,11 @@ start as materialized (select greatest(clock_timestamp(), %(ready_from)s::timest
 again as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, errors,
     lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill)
-  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(INHERITED, "k", args="coalesce(%(args)s::jsonb, k.args)")}, k.errors,
+  select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(INHERITED, "k", args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)
-      || case when %(args)s::jsonb is null then '{{}}' else jsonb_build_object('args', k.args) end),
+      || case when coalesce(%(args)s::jsonb, %(arg)s::jsonb) is null then '{{}}' else jsonb_build_object('args', k.args) end),
     ready, ready, ready, ready + make_interval(secs => (k.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill
   from locked k cross join lateral (select start.at + make_interval(secs => %(spacing)s * (k.n - 1)) as ready from start) t
   on conflict do nothing
@@ -83,6 +83,9 @@ gone as (
 ),
 uncancelled as (
   delete from rota.cancelled_run c using again a where c.job_id = a.job_id and c.scheduled_for = a.scheduled_for
+),
+unpaused as (
+  delete from rota.paused_run p using again a where p.job_id = a.job_id and p.scheduled_for = a.scheduled_for
 ),
 woken as materialized (select pg_notify('{WAKE_CHANNEL}', '') from again limit 1)
 select job_id::text, {tick("scheduled_for")}, claimed_at from again, woken
@@ -112,6 +115,7 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
     values = {
         "by": how.by,
         "args": how.args and for_jsonb(how.args),
+        "arg": how.arg and for_jsonb(how.arg),
         "spacing": spacing,
         "ready_from": which.ready_from,
     }

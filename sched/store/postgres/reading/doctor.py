@@ -118,7 +118,7 @@ order by 1
 
 OWN_TABLES = (
     r"job|run|history(_\d{8}|_rest)?|dead|key|queue|limits|access|expected|handler|served|member|duty|store|migration|event|need"
-    "|run_checkpoint|run_progress|former_name|applied_schedule|replaced_job|cancelled_run|key_runner|former_key|latest_start|regating"
+    "|run_checkpoint|run_progress|former_name|applied_schedule|replaced_job|cancelled_run|paused_run|key_runner|former_key|latest_start|regating"
 )
 """A pattern for the names of Rota's own tables."""
 

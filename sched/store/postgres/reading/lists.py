@@ -25,6 +25,7 @@ from rota.sched.store.postgres.fragments import (
     tick,
     whole_policy,
 )
+from rota.sched.store.postgres.jobs.held import NOTED
 from rota.sched.store.postgres.jobs.lanes import share
 from rota.sched.store.postgres.reading.latest_rows import latest, searched_since
 from rota.sched.store.postgres.upkeep.overdue import OVERDUE_JOB, STATUS
@@ -330,7 +331,10 @@ def _tests(of: _List, which: Filter) -> str:
 
 def _columns(kind: RowKind) -> dict[str, str]:
     special = _EXPRESSIONS | {"policy": whole_policy("x", job=kind != "run")}
-    return {name: tick(name) if name.endswith("_at") else special.get(name, name) for name in COLUMNS[kind].split()}
+    if kind == "run":
+        special |= {name: f"coalesce({name}, {NOTED.format('x', name)})" for name in ("paused_by", "paused_reason")}
+        special["paused_at"] = tick(f"coalesce(paused_at, {NOTED.format('x', 'paused_at')})")
+    return {name: special.get(name, tick(name) if name.endswith("_at") else name) for name in COLUMNS[kind].split()}
 
 
 def _page(day: str, after: str) -> Steps[Page]:

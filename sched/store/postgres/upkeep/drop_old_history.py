@@ -55,7 +55,7 @@ FORGET_PROGRESS = "delete from rota.run_progress k where not exists (select from
 FORGET_WITH_JOBS = [
     f"delete from rota.{table} where ctid = any(array(select ctid from rota.{table} k where {old}not {_NEEDED} for update skip locked))"
     for table, old in (
-        *((table, "") for table in ("replaced_job", "cancelled_run", "key_runner", "former_key")),
+        *((table, "") for table in ("replaced_job", "cancelled_run", "paused_run", "key_runner", "former_key")),
         ("former_name", "until < clock_timestamp() and "),
     )
 ]

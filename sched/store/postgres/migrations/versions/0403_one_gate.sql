@@ -5,6 +5,15 @@ create table rota.cancelled_run (           -- runs that were cancelled during a
   primary key (job_id, scheduled_for)
 );
 
+create table rota.paused_run (              -- runs that were paused when their job had no row; their next start holds them
+  job_id uuid not null,                     -- it is apart from `run` for the same reason as `cancelled_run`
+  scheduled_for timestamptz not null,
+  paused_by text not null,
+  paused_at timestamptz not null,
+  paused_reason text,
+  primary key (job_id, scheduled_for)
+);
+
 create table rota.former_key (              -- keys that `on_conflict="keep"` has taken from dead jobs; a redrive gives them back
   job_id uuid primary key,
   scope text not null,
@@ -27,7 +36,7 @@ begin
     select a.privilege_type, case a.grantee when 0 then 'public' else a.grantee::regrole::text end as grantee
     from pg_class c, aclexplode(c.relacl) a where c.oid = 'rota.key'::regclass and a.grantee <> c.relowner
   loop
-    execute 'grant ' || given.privilege_type || ' on rota.cancelled_run, rota.former_key to ' || given.grantee;
+    execute 'grant ' || given.privilege_type || ' on rota.cancelled_run, rota.paused_run, rota.former_key to ' || given.grantee;
   end loop;
   for given in
     select a.privilege_type, case a.grantee when 0 then 'public' else a.grantee::regrole::text end as grantee
