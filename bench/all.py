@@ -27,6 +27,7 @@ BENCHES = (
     "cost",
     "idle",
     "lateness",
+    "latency",
     "stored",
     "churn",
     "history",

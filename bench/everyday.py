@@ -3,7 +3,14 @@
     shape                    what it does                                             baseline
     noop                     a handler that does nothing
     write                    one insert with `ctx.write`                              noop
-    write_failing            the same, and one insert in a hundred fails              write
+    cron                     schedules that fire in the same second                   noop
+    cron_mixed               the same with 1,000 expressions, zones, jitter and skip  noop
+    cron_stored              `cron` beside --stored schedules that are not due        cron
+    cron_herd                ten times as many as `cron`                              cron
+    limit_wide               a limit that is never reached                            noop
+    limit_tenants            1,000 keys with 5 slots each, and 1,000 in all           noop
+    limit_tight              5 slots                                                  noop
+    write_failing            `write`, and one insert in a hundred fails               write
     bare_transaction         an insert and a fenced move to a history, without Rota
     transaction              one insert in `ctx.transaction()`                        bare_transaction
     atransaction             the same in an async handler                             bare_transaction
@@ -16,8 +23,8 @@
     isolated                 the first isolated runs of two new workers               isolated_before
 
 Each round has a new database, and each measurement begins with empty tables. Handlers run on one scheduler and two new workers with
-default settings. Their jobs become due with one commit, and the store's clock runs from the first claim to the last end. The benchmark
-fails if an effect is missing or double. A ratio is the median of the ratios of the rounds.
+default settings. Their jobs become due with one commit, and the store's clock runs from the first claim to the last end. For
+schedules, it runs from their second. The benchmark fails if an effect is missing or double. A ratio is the median of the ratios of the rounds.
 
     make bench BENCH=everyday
     make bench BENCH="everyday --shapes write,submit"      only these shapes and their baselines
@@ -33,20 +40,21 @@ import time
 import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING
 
 import everyday_app
 import psycopg
 from common import PATIENCE, ROTA, Bench, Report, Size, chosen, open_bench, parse, rounds, spread
-from rota import Client
+from rota import Client, Submission, cron
 from usage import peak_mb
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from multiprocessing.synchronize import Barrier
 
 NAME = "rota_bench_everyday"
@@ -57,7 +65,7 @@ SHARED_ROWS = 50
 WARM_UP = 100
 """The number of jobs or calls before the clock starts. They open connections and prepare statements."""
 EMPTY_TABLES = f"""
-truncate rota.job, rota.run, rota.history, rota.dead;
+truncate rota.job, rota.run, rota.history, rota.dead, rota.limits, rota.handler;
 drop table if exists effect, shared, bare_job, bare_run, bare_history;
 create table effect (n int check (n >= 0));
 create table shared (id int primary key, total int not null default 0);
@@ -78,6 +86,13 @@ select count(*) filter (where succeeded), count(*) filter (where not succeeded),
 from (select outcome = 'succeeded' as succeeded, attempt, claimed_at, ended_at from rota.history
       union all select false, attempt, claimed_at, died_at from rota.dead) ends
 """
+ZONES = ("Europe/Paris", "America/New_York", "Asia/Tokyo", "UTC")
+COPY_SCHEDULE = """
+insert into rota.job (id, part, queue, handler, args, schedule, scheduled_for, next_run_at, created_at)
+select x.id, get_byte(uuid_send(x.id), 15) & 63, queue, handler, args, schedule, scheduled_for, next_run_at, created_at
+from rota.job, (select gen_random_uuid() as id from generate_series(2, %s)) x
+"""
+FIRED = "select count(*), max(ended_at) from rota.history where outcome = 'succeeded' and scheduled_for = %s"
 LIVE = "select count(*) from rota.member where state = 'live'"
 
 Figures = dict[str, float]
@@ -124,13 +139,7 @@ def handled(  # noqa: PLR0913 - the ways in which shapes differ
     """Measure jobs of a handler. `draw` returns their arguments, and `verify` checks their effects."""
     warm_up, numbers = draw(WARM_UP), draw(jobs)
     failing = sum(n < 0 for n in numbers)
-    bench.env["ROTA_APP"] = "everyday_app:app"
-    with ExitStack() as members:
-        members.enter_context(bench.member("scheduler"))
-        pids = [
-            members.enter_context(bench.member("worker", program=worker, quiet=failing > 0)) for _ in range(WORKERS)
-        ]
-        bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
+    with fleet(bench, handler, worker, quiet=failing > 0) as (_, *pids):
         run_jobs(bench, "noop" if handler == "isolated" else handler, warm_up)
         bench.db.execute("delete from rota.history; delete from rota.dead")
         run_jobs(bench, handler, numbers)
@@ -142,9 +151,50 @@ def handled(  # noqa: PLR0913 - the ways in which shapes differ
     return {"per_s": jobs / seconds, "extra_attempts": repeated, "worker_peak_mb": peak}
 
 
+@contextmanager
+def fleet(bench: Bench, handler: str, worker: str = ROTA, *, quiet: bool = False) -> Iterator[list[int]]:
+    """Run a scheduler and the workers, and yield their pids. Only the shapes with a limit have limits in their store."""
+    bench.env["ROTA_APP"] = f"everyday_app:{'limited' if handler in everyday_app.limited.handlers else 'app'}"
+    with ExitStack() as members:
+        pids = [members.enter_context(bench.member("scheduler"))]
+        pids += [members.enter_context(bench.member("worker", program=worker, quiet=quiet)) for _ in range(WORKERS)]
+        bench.wait("all members", lambda: bench.value(LIVE) == 1 + WORKERS)
+        yield pids
+
+
+def fired(bench: Bench, jobs: int, *, mixed: bool = False, stored: int = 0) -> Figures:
+    """Measure schedules that are due in the same second."""
+    call = everyday_app.noop.call
+    with fleet(bench, "noop") as (scheduler, *_), Client.open(bench.store) as client:
+        run_jobs(bench, "noop", range(WARM_UP))
+        if stored:
+            client.submit(call(n=0), cron("0 0 29 2 *"))
+            bench.db.execute(COPY_SCHEDULE, [stored])
+            bench.db.execute("checkpoint")
+        due = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=4 + jobs // 3000)
+        whens = [cron(f"{due.second} {due.minute} * * * *")]
+        if mixed:
+            minutes = (",".join(str((due.minute + m) % 60) for m in (0, 2 + n % 32, 34 + n // 40)) for n in range(1000))
+            whens = [
+                cron(f"{due.second} {each} * * * *", tz=ZONES[n % len(ZONES)], jitter=0.2, overlap="skip")
+                for n, each in enumerate(minutes)
+            ]
+        client.submit_many(Submission(call(n=n), whens[n % len(whens)]) for n in range(jobs))
+        check("time, which has to be before the schedules are due", datetime.now(UTC) < due, expected=True)
+        time.sleep((due - datetime.now(UTC)).total_seconds() + 0.5)
+        bench.wait(
+            "the fires",
+            lambda: not bench.value("select exists (select from rota.run)") and bench.value(FIRED, due) == jobs,
+            0.5,
+        )
+        peak = peak_mb(scheduler)
+    ((_, last),) = bench.db.execute(FIRED, [due])
+    return {"per_s": jobs / (last - due).total_seconds(), "scheduler_peak_mb": peak}
+
+
 def run_jobs(bench: Bench, handler: str, numbers: Sequence[int]) -> None:
     """Submit a job for each number, all with one commit, and wait for their ends."""
-    call = everyday_app.app.handlers[handler].call
+    call = {**everyday_app.app.handlers, **everyday_app.limited.handlers}[handler].call
     with Client.open(bench.store) as client, bench.db.transaction():
         client.submit_many((call(n=n) for n in numbers), connection=bench.db)
     bench.wait_idle()
@@ -209,13 +259,19 @@ class Shape:
 
 
 def all_shapes(options: argparse.Namespace) -> dict[str, Shape]:
-    """Return the shapes in the order of a round, in which each follows its baseline."""
+    """Return the shapes in the order of a round, in which each comes after its baseline."""
     many, few = options.jobs, options.singles
     shared = partial(handled, draw=shared_rows, verify=check_updates)
+    keyed = partial(handled, draw=lambda jobs: [n % 1000 for n in range(jobs)], verify=None)
     isolated = partial(handled, handler="isolated", verify=None)
     before = {"isolated_before": Shape(partial(isolated, worker=options.before), options.isolated)}
     return {
         "noop": Shape(partial(handled, handler="noop", verify=None), many),
+        "cron": Shape(fired, many, "noop"),
+        "cron_mixed": Shape(partial(fired, mixed=True), many, "noop"),
+        "limit_wide": Shape(partial(keyed, handler="limit_wide"), many, "noop"),
+        "limit_tenants": Shape(partial(keyed, handler="limit_tenants"), many, "noop"),
+        "limit_tight": Shape(partial(keyed, handler="limit_tight"), few, "noop"),
         "write": Shape(partial(handled, handler="write"), many, "noop"),
         "write_failing": Shape(partial(handled, handler="write_failing", draw=some_negative), many // 2, "write"),
         "bare_transaction": Shape(bare_transaction, few),
@@ -227,6 +283,8 @@ def all_shapes(options: argparse.Namespace) -> dict[str, Shape]:
         "submit": Shape(submitted, few, "bare_submit"),
         "bare_submit_in_transaction": Shape(partial(submitted, bare=True, inside=True), few),
         "submit_in_transaction": Shape(partial(submitted, inside=True), few, "bare_submit_in_transaction"),
+        "cron_stored": Shape(partial(fired, stored=options.stored), many, "cron"),
+        "cron_herd": Shape(fired, 10 * many, "cron"),
         **(before if options.before else {}),
         "isolated": Shape(isolated, options.isolated, "isolated_before" if options.before else None),
     }
@@ -241,6 +299,8 @@ def summary(name: str, baseline: str | None, results: Sequence[dict[str, Figures
     if "worker_peak_mb" in own[0]:
         row["extra_attempts"] = sum(figures["extra_attempts"] for figures in own)
         row["worker_peak_mb"] = round(max(figures["worker_peak_mb"] for figures in own), 1)
+    if "scheduler_peak_mb" in own[0]:
+        row["scheduler_peak_mb"] = round(max(figures["scheduler_peak_mb"] for figures in own), 1)
     return row
 
 
@@ -248,8 +308,9 @@ def main() -> None:
     """Parse the options and measure."""
     options = parse(
         __doc__,
-        jobs=Size(20_000, 20_000, 400, "number of jobs for noop and write; write_failing gets half"),
+        jobs=Size(20_000, 20_000, 400, "number of jobs for noop, cron, wide limits and write; write_failing gets half"),
         singles=Size(2_000, 2_000, 100, "number of jobs for the other shapes"),
+        stored=Size(1_000_000, 100_000, 1_000, "number of schedules that are not due"),
         isolated=Size(200, 200, 20, "number of isolated runs"),
         rounds=Size(5, 1, 1, "number of rounds"),
         minutes=Size(20.0, 20.0, 20.0, "time limit: no round starts that would end later"),

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from rota import App, Context, Retry
+from rota import App, Context, Each, Limit, Retry
 from sqlalchemy import text
 
-app = App("everyday")
+app, limited = App("everyday"), App("limited")
 INSERT = "insert into effect values (:n)"
 UPDATE = "update shared set total = total + 1 where id = :n"
 _INSERT, _UPDATE = text(INSERT), text(UPDATE)
@@ -14,6 +14,21 @@ _INSERT, _UPDATE = text(INSERT), text(UPDATE)
 @app.handler
 def noop(n: int) -> None:
     """Do nothing."""
+
+
+@limited.handler(limit=Limit("wide", running=100_000))
+def limit_wide(n: int) -> None:
+    """Do nothing, under a limit that is never reached."""
+
+
+@limited.handler(limit=Limit("tenants", running=1000, key="n", each=Each(running=5)))
+def limit_tenants(n: int) -> None:
+    """Do nothing, under a limit for each key."""
+
+
+@limited.handler(limit=Limit("tight", running=5))
+def limit_tight(n: int) -> None:
+    """Do nothing, under a limit that is always full."""
 
 
 @app.handler(isolate="process")

@@ -44,6 +44,12 @@ def stamp() -> None:
 
 
 @app.handler
+def started() -> float:
+    """Return the time."""
+    return time.time()
+
+
+@app.handler
 def note_start(queue: str, seconds: float) -> None:
     """Append the name of the queue to the file BENCH_MARKS, and sleep."""
     os.write(_file(), f"{queue}\n".encode())

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from collections import Counter
 from contextlib import suppress
@@ -114,7 +115,12 @@ class Prefetch:
         for queue, current in self._current.items():
             rate = (begun[queue] - self._begun[queue]) / max(0.001, now - self._then)
             size = self.pipeline.bundle_size.get(queue, 1.0)
-            next_ = 1 if full else self.settings.prefetch or wanted(current, self.least, rate, size)
+            least = self.least
+            if rate and (
+                current < least or (now - self._then < AHEAD_SECONDS and self.pipeline.waiting > rate * UNPACK_SECONDS)
+            ):
+                least = max(2, math.ceil(least / size))  # so many bundles would have to be unpacked
+            next_ = 1 if full else self.settings.prefetch or wanted(current, least, rate, size)
             if next_ != current:
                 self._current[queue] = next_
                 await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)

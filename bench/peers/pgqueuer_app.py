@@ -41,6 +41,10 @@ async def work() -> None:
         await ainsert_row(**orjson.loads(job.payload or b"{}"))
         handled()
 
+    @queuer.entrypoint("ping")
+    async def ping(job: Job) -> None:
+        print(time.time() - float(job.payload or b""), flush=True)
+
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, queuer.shutdown.set)
     await queuer.run(batch_size=BATCH)
     await connection.close()
@@ -78,6 +82,20 @@ async def _single(jobs: int) -> None:
     for _ in range(jobs):
         await queries.enqueue("noop", orjson.dumps(ARGS))
     await connection.close()
+
+
+async def _pings(pauses: list[float]) -> None:
+    connection = await asyncpg.connect(os.environ["BENCH_STORE"])
+    queries = Queries(AsyncpgDriver(connection))
+    for pause in pauses:
+        await asyncio.sleep(pause)
+        await queries.enqueue("ping", str(time.time()).encode())
+    await connection.close()
+
+
+def pings(pauses: list[float]) -> None:
+    """Submit a job after each pause. The worker prints how late it starts."""
+    uvloop.run(_pings(pauses))
 
 
 def enqueue(jobs: int, name: str) -> None:

@@ -91,6 +91,18 @@ async def test_a_full_worker_returns_waiting_messages_and_consumes_one_at_a_time
         assert bench.calls[: len(expected)] == expected
 
 
+@pytest.mark.parametrize(
+    ("begun", "calls"), [(10, [("resize", 2, 0), ("return", "mail", 2)]), (0, [("return", "mail", 16)])]
+)
+async def test_a_worker_returns_whole_bundles_that_it_would_have_to_unpack(begun, calls, monkeypatch):
+    bench = Bench()
+    await bench.prefetch._start()
+    bench.pipeline.waiting, bench.pipeline.bundle_size["mail"], bench.pipeline.begun["mail"] = 800, 50, begun
+    monkeypatch.setattr("rota.workers.prefetch.time", SimpleNamespace(monotonic=lambda: bench.prefetch._then + 0.1))
+    await bench.prefetch._adapt(full=False)
+    assert bench.calls[1:] == calls
+
+
 async def test_a_worker_unpacks_bundles_that_have_waited_and_all_of_them_if_it_is_full():
     bench, ages = Bench(), []
     bench.pipeline.messages.unpack = ages.append

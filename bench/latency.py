@@ -1,0 +1,118 @@
+"""Measure single jobs on a quiet scheduler and worker, in turns with PgQueuer. All times count from the call of `submit`.
+
+    shape      until                                             baseline
+    pgqueuer   the start of PgQueuer's handler
+    start      the start of the handler                          pgqueuer
+    wait       `client.wait` has returned the result             start
+    pooled     the start of the handler, with all behind PgBouncer
+
+A job follows the one before after 30 to 70 ms, and behind the pooler after ten times as long. `idle_cpu` is the share of a core that the
+scheduler and the worker use without jobs.
+
+    make bench BENCH=latency
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import statistics
+import subprocess
+import time
+from contextlib import ExitStack
+from functools import partial
+from typing import TYPE_CHECKING
+
+from common import ROOT, Report, Size, end, new_urls, open_bench, output, parse, rounds, spread
+from handlers import started
+from rota import Client
+from servers import PgBouncer, venv
+from usage import usage
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+PEERS = ROOT / ".rota" / "peers"
+WARM_UP = 30
+IDLE_SECONDS = 5.0
+BASELINES = {"start": "pgqueuer", "wait": "start"}
+
+Figures = dict[str, float]
+
+
+def pauses(jobs: int) -> list[float]:
+    return [random.uniform(0.03, 0.07) for _ in range(WARM_UP + jobs)]
+
+
+def percentiles(seconds: list[float]) -> Figures:
+    cuts = statistics.quantiles(seconds[WARM_UP:], n=100, method="inclusive")
+    return {"p50_ms": cuts[49] * 1000, "p99_ms": cuts[98] * 1000}
+
+
+def pgqueuer(jobs: int) -> Figures:
+    python, folder = PEERS / "bin" / "python", ROOT / "bench" / "peers"
+    with new_urls() as (store, _):
+        env = {**os.environ, "BENCH_STORE": store, "BENCH_TALLY": str(PEERS)}
+        output([python, "-c", "import pgqueuer_app as app; app.prepare()"], env, folder)
+        with subprocess.Popen([python, "pgqueuer_app.py"], env=env, cwd=folder, stdout=subprocess.PIPE) as worker:
+            try:
+                output(
+                    [python, "-c", f"import pgqueuer_app as app; app.pings({[3.0, *pauses(jobs)[1:]]})"], env, folder
+                )
+                assert worker.stdout is not None
+                return percentiles([float(worker.stdout.readline()) for _ in range(WARM_UP + jobs)])
+            finally:
+                end(worker)
+
+
+def rota(jobs: int, *, waits: bool = False, pooled: bool = False) -> Figures:
+    with open_bench() as bench, ExitStack() as stack:
+        if pooled:
+            pooler = PgBouncer(ROOT / ".rota" / "bench-pgbouncer", bench.store)
+            stack.callback(pooler.destroy)
+            pooler.start()
+            bench.env["ROTA_STORE"] = pooler.url
+        pids = [stack.enter_context(bench.member(kind)) for kind in ("scheduler", "worker")]
+        client = stack.enter_context(Client.open(bench.env["ROTA_STORE"]))
+        client.wait(client.submit(started.call()))
+        sent, waited = {}, []
+        for n, pause in enumerate(pauses(jobs // 10 if pooled else jobs)):
+            time.sleep(pause * 10 if pooled and n >= WARM_UP else pause)
+            now = time.time()
+            job = client.submit(started.call())
+            sent[job] = now
+            if waits:
+                client.wait(job.id)
+                waited.append(time.time() - now)
+        figures = percentiles(waited or [client.wait(job) - at for job, at in sent.items()])
+        before = sum(usage(pid).cpu for pid in pids)
+        time.sleep(IDLE_SECONDS)
+        return figures | {"idle_cpu": (sum(usage(pid).cpu for pid in pids) - before) / IDLE_SECONDS}
+
+
+def main() -> None:
+    options = parse(
+        __doc__,
+        jobs=Size(300, 200, 20, "number of jobs; behind the pooler, a tenth"),
+        rounds=Size(5, 1, 1, "number of rounds"),
+        minutes=Size(15.0, 15.0, 15.0, "time limit: no round starts that would end later"),
+    )
+    venv.ensure_tools(PEERS, ROOT / "bench" / "requirements-peers.txt")
+    shapes: dict[str, Callable[[int], Figures]] = {
+        "pgqueuer": pgqueuer,
+        "start": rota,
+        "wait": partial(rota, waits=True),
+        "pooled": partial(rota, pooled=True),
+    }
+    report = Report("latency", options)
+    results = [{name: measure(options.jobs) for name, measure in shapes.items()} for _ in rounds(options, report)]
+    for name in shapes:
+        row = {figure: spread((each[name][figure] for each in results), 3) for figure in results[0][name]}
+        if baseline := BASELINES.get(name):
+            row["ratio"] = spread((each[name]["p50_ms"] / each[baseline]["p50_ms"] for each in results), 2)
+        report.add("latency", shape=name, **row)
+    report.show()
+
+
+if __name__ == "__main__":
+    main()
