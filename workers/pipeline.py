@@ -37,6 +37,7 @@ from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
 from rota.sched.member.stats import Stats, average
 from rota.sched.model.attempts import SPOILED, WORKS_ON, Begins, End, entry
+from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.store.common.limits.admission import keeps_others_out
 from rota.workers.attempts.attempt import Attempt, Bundle, DeliveredRun
@@ -376,7 +377,7 @@ class Pipeline:
                 self.messages.ack(delivered)
             case _ if standing.dispatch != delivered.work.dispatch:  # the run has a newer message
                 self.messages.ack(delivered)
-            case _ if standing.early and standing.seconds < 1:  # the delay ladder counts whole seconds
+            case _ if standing.early and standing.seconds <= MOMENT:
                 self.messages.deferring.add(delivered)
                 asyncio.get_running_loop().call_later(standing.seconds, self._try_again, delivered)
             case "waiting" if not (standing.seconds or standing.locked):

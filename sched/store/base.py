@@ -96,6 +96,12 @@ class BaseStore(Capabilities):
         return {name: limit for name, limit in (yield from self.known_limits()).items() if name in names}
 
     @staticmethod
+    def latest_starts(scopes: Collection[str]) -> Steps[dict[str, float]]:  # noqa: ARG004 - for overrides
+        """By default, a rate counts from the publish."""
+        yield from ()
+        return {}
+
+    @staticmethod
     def regating() -> Steps[Progress | None]:
         """By default, a store makes no pass over its held runs. It renews the gates of a run when that has its turn."""
         yield from ()

@@ -1417,7 +1417,7 @@ MUTATIONS = (
     Mutation(
         "rate-counts-from-the-publish",
         0,
-        (Edit("sched/model/limits/gauge.py", "self._ahead(queue, scope, rate) / float(rate)", "0"),),
+        (Edit("sched/store/common/limits/admission.py", "if each[2] <= 1 / MOMENT", "if False"),),
         ("tests/store/test_one_gate.py::test_a_rate_counts_from_the_start_of_a_run_that_has_waited_for_its_worker",),
     ),
     Mutation(

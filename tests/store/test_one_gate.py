@@ -235,25 +235,57 @@ def test_a_run_that_was_not_held_yet_waits_for_the_real_start_before_it(place):
     gate.end(run)
     house.bed.pass_time(200)
     house.submit(house.job())
-    (second,) = gate.claim()
-    (standing,) = house.begins(gate.worker, second).refused.values()
-    assert (*standing[:3], standing.early) == ("waiting", second.dispatch, second.handler, True)
-    assert 3000 < standing.seconds < 3400
-    house.bed.pass_time(standing.seconds)
-    assert len(house.begin(gate.worker, second)) == 1
+    assert gate.claim() == []
+    (held,) = house.run(house.store.described(house.find("run")))
+    assert held["waits"]["why"] == "its rate is 1/h"
+    house.bed.pass_time(3401)
+    assert len(gate.begin()) == 1
 
 
 @on_every_store
-def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(place):
+def test_a_queue_without_workers_does_not_use_up_the_rate_of_another(place):
     house = place.house
+    house.queues = ["mail", "other"]
+    gate = _Gate(house, Limit("imports", rate="1/h"))
+    house.submit(house.job(queue="other"), house.job(queue="other"))
+    assert len(gate.claim()) == 1
+    house.bed.pass_time(3700)
+    assert gate.claim() == []
+    house.submit(house.job())
+    assert len(gate.begin()) == 1
+
+
+@on_every_store
+def test_a_run_that_is_a_moment_too_early_keeps_its_message(place, monkeypatch):
+    for store in ("postgres.jobs", "sql"):
+        monkeypatch.setattr(f"rota.sched.store.{store}.begin_and_end.MOMENT", 3600)
+    gate, published = two_that_have_waited(place.house)
+    (standing,) = place.house.begins(gate.worker, *published).refused.values()
+    assert (*standing[:3], standing.early) == ("waiting", published[1].dispatch, "send", True)
+    place.house.bed.pass_time(standing.seconds)
+    assert len(place.house.begin(gate.worker, published[1])) == 1
+
+
+def two_that_have_waited(house):
     house.queues = ["mail", "other"]
     gate, published = _Gate(house, Limit("imports", rate="1/h")), []
     for queue in house.queues:
         house.submit(house.job(queue=queue))
         published += gate.claim()
         house.bed.pass_time(3700)
+    return gate, published
+
+
+@on_every_store
+def test_the_runs_of_two_queues_that_have_waited_do_not_start_together(place):
+    house = place.house
+    gate, published = two_that_have_waited(house)
     begins = house.begins(gate.worker, *published)
-    assert ([run.key.job_id for run in begins.begun], len(published)) == ([published[0].job_id], 2)
+    assert [run.key.job_id for run in begins.begun] == [published[0].job_id]
+    assert [(each.dispatch, each.early) for each in begins.refused.values()] == [(0, False)]
+    assert (gate.claim(), gate.states()) == ([], {"running": 1, "held": 1})
+    house.bed.pass_time(3601)
+    assert len(gate.begin()) == 1
 
 
 @on_every_store

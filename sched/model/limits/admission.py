@@ -198,10 +198,10 @@ class _Plan:
 
     def states(self, limits: Mapping[str, StoredLimit], turns: States) -> States:
         """Ends the plan, and returns the states that have changed. `turns` has the entries that say whose turn is next."""
-        keys: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)
+        keys: defaultdict[str, set[str]] = defaultdict(set)
         for group in +self.held:
             for name, key in gates_in(group.limits):
-                keys[name].add((group.queue, key))
+                keys[name].add(key)
         states: dict[str, dict[str, Any]] = {}
         for name, gauge in self.gauges.items():
             gauge.state.update(turns.get(name, {}))
@@ -255,7 +255,7 @@ def plan(  # noqa: PLR0913 - all that a look has read
     trying = any("opened" in circuit.state for gauge in gauges.values() for circuit in gauge.circuits.values())
     probes = {group for group in made.take if trying and _opened(gauges, group)}
     wait = max(PACE, min(AGAIN, soonest))
-    rated = any(gauge.has_rate for gauge in gauges.values())
+    rated = any(gauge.limit.has_rate for gauge in gauges.values())
     paced = [group.limits for group in made.take if rated and rates_of(limits, group.limits)]
     return Turns(made.take, made.states(limits, turns), wait, soonest, probes, stops, recount, paced)
 

@@ -106,6 +106,12 @@ class StoredLimit:
             rules |= keys.get(name, {})
         return rules
 
+    @property
+    def has_rate(self) -> bool:
+        """Whether the limit or any of its keys has a rate."""
+        rules = (self.rule(), self.code.get("each") or {}, *self.own.get("keys", {}).values())
+        return any(rule.get("rate") for rule in rules)
+
     def counts_running(self, key: str) -> bool:
         """Whether a run with this key needs a slot."""
         return any(self.rule(scope).get("running") is not None for scope in (None, key))

@@ -31,7 +31,6 @@ class Gauge:
         self.limit, self.state = limit, dict(limit.state)
         self._now, self._time, self._rule = now, now.timestamp(), limit.rule()
         self._each, self._keys = limit.code.get("each") or {}, limit.own.get("keys", {}).values()
-        self.has_rate = any(rule.get("rate") for rule in (self._rule, self._each, *self._keys))
         self._next: dict[str, float] = dict(self.state.get("next", {}))
         """The time of the next start under each rate."""
         self.circuits: dict[str | None, Circuit] = {None: circuit_of(limit, None, self.state, now)}
@@ -74,7 +73,7 @@ class Gauge:
 
     def room(self) -> int:
         """The number of runs that may start now, whatever their keys. 0 if the state would have to count them."""
-        if self.circuits[None].wait() or SWEPT in self.state or self.has_rate or self._rule.get("breaker"):
+        if self.circuits[None].wait() or SWEPT in self.state or self.limit.has_rate or self._rule.get("breaker"):
             return 0
         fullest = max((used for scope, used in self.used.items() if scope is not None), default=0)
         taken = [(self._rule, self.used[None]), *((rule, fullest) for rule in (self._each, *self._keys))]
@@ -109,18 +108,14 @@ class Gauge:
         for circuit in self._circuits(key):
             circuit.take()
 
-    def settle(self, held: Iterable[tuple[str, str]]) -> None:
+    def settle(self, held: Iterable[str]) -> None:
         """Drops the rates of idle keys. If something else delays a start, its time is not saved up for later.
 
-        Runs that wait for a worker may all start at any moment, so the next start counts from now. `held` has the queues and keys of
-        the runs that still wait.
+        held: the keys of the runs that still wait.
         """
-        later: dict[str, float] = {}
-        for queue, scope in {(queue, scope) for queue, key in held for scope in (None, key)}:
-            if rate := self.rules(scope).get("rate"):
-                at = round(self._time + self._ahead(queue, scope, rate) / float(rate), 6)
-                later[_name(scope)] = min(at, later.get(_name(scope), at))
-        known = {scope: at for scope, at in self._next.items() if at > max(self._time, later.get(scope, 0.0))}
+        scopes = {scope for key in held for scope in (None, key)}
+        later = {_name(scope): round(self._time, 6) for scope in scopes if self.rules(scope).get("rate")}
+        known = {scope: at for scope, at in self._next.items() if at > self._time}
         self.state.pop("next", None)
         if known or later:
             self.state["next"] = later | known
@@ -164,6 +159,12 @@ def with_new_rates(old: StoredLimit | None, new: StoredLimit, now: datetime) -> 
         elif before and rate:
             starts[name] = round(at - 1 / before + 1 / rate, 6)
     return replace(new, state={**new.state, "next": starts})
+
+
+def after_start(limit: StoredLimit, key: str | None, at: float) -> StoredLimit:
+    """A limit whose next start is not before `at`, for all runs or for those of a key."""
+    starts = limit.state.get("next", {})
+    return replace(limit, state={**limit.state, "next": {**starts, _name(key): max(at, starts.get(_name(key), at))}})
 
 
 def _name(scope: str | None) -> str:

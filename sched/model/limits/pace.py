@@ -1,6 +1,7 @@
 """Keeps the rates of limits between real starts. Pure.
 
-Admission spaces the publishes. Messages can then wait in the broker and arrive together, so `begin` asks here again.
+Admission spaces the publishes. Messages can then wait in the broker and arrive together, so `begin` asks here again. A run that is
+a moment too early waits in its worker. Any other goes back to the schedulers, which count slow rates from the latest start, too.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from rota.sched.model.limits.groups import gates_in
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from rota.sched.model.limits import StoredLimit
 
@@ -19,6 +20,8 @@ K = TypeVar("K")
 
 TOLERANCE = 0.02
 """A start may be this many seconds ahead of its rate, so that a worker can begin several runs at once."""
+MOMENT = 1.0
+"""The longest wait in a worker, in seconds."""
 
 
 class LatestStart(NamedTuple):
@@ -30,12 +33,19 @@ class LatestStart(NamedTuple):
 
 
 def rates_of(limits: Mapping[str, StoredLimit], gates: str) -> dict[str, float]:
-    """The rates for a run with these gates, by scope: a hash of the limit's name, with or without the run's key."""
-    scopes = [(name, scope) for name, key in gates_in(gates) if name in limits for scope in (None, key)]
+    """The rates for a run with these gates, by scope."""
+    return {scope: rate for scope, (_, _, rate) in rated(limits, gates_in(gates)).items()}
+
+
+def rated(
+    limits: Mapping[str, StoredLimit], gates: Collection[tuple[str, str]]
+) -> dict[str, tuple[str, str | None, float]]:
+    """The limit, the key or None, and the rate of each scope of these gates. A scope is a hash of the first two."""
+    names = {name for name, _ in gates if name in limits and limits[name].has_rate}
     return {
-        hashlib.sha256(f"{name} {scope!a}".encode()).hexdigest()[:36]: rate
-        for name, scope in scopes
-        if (rate := limits[name].rule(scope).get("rate"))
+        hashlib.sha256(f"{name} {key!a}".encode()).hexdigest()[:36]: (name, key, rate)
+        for name, key in [*((name, None) for name in names), *(gate for gate in gates if gate[0] in names)]
+        if (rate := limits[name].rule(key).get("rate"))
     }
 
 

@@ -41,6 +41,7 @@ from rota.sched.store.postgres.jobs import (
     needs,
     notifications,
     on_conflict,
+    rates,
     redrive,
     submit,
 )
@@ -165,6 +166,7 @@ class PostgresStore(Base):
     regate = staticmethod(limits.regate)
     outdated = staticmethod(limits.outdated)
 
+    latest_starts = staticmethod(rates.latest_starts)
     occupied = staticmethod(admission.occupied)
     lanes = staticmethod(admission.held_groups)
     held_between = staticmethod(admission.held_between)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -11,7 +10,7 @@ from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import Begins, End, Standing
 from rota.sched.model.limits.groups import gates_in
-from rota.sched.model.limits.pace import pace, rates_of
+from rota.sched.model.limits.pace import MOMENT, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
 from rota.sched.model.ways import checked_again
 from rota.sched.store.sql import tables as t
@@ -57,15 +56,16 @@ def begin(
     runs |= paused
     paced, early = yield from _count_starts(store, [run for run in ready if run.key not in paused])
     ready = [run for run in ready if run.key not in paused and run.key not in early]
+    back = [runs[key].withdrawn(now) for key, wait in early.items() if wait > MOMENT]
     fences = (yield from store.numbers(len(ready))) if ready else []
     begun = [run.begun(member, fence, now) for run, fence in zip(ready, fences, strict=True)]
     missing = yield from _lack([run for run, dispatch in unknown if run.dispatch == dispatch], now, unknown_after)
-    yield from store.write([*begun, *late, *missing, *replaced.values()])
-    runs |= {run.key: run for run in (*begun, *late, *missing)}
+    yield from store.write([*begun, *late, *missing, *back, *replaced.values()])
+    runs |= {run.key: run for run in (*begun, *late, *missing, *back)}
     taken = {run.key for run in begun}
     refused = yield from _standings([key for key, _ in refs if key not in taken], runs | locked, now)
     refused |= {key: refused[key]._replace(locked=True) for key in locked}
-    refused |= {key: refused[key]._replace(seconds=wait, early=True) for key, wait in early.items()}
+    refused |= {key: refused[key]._replace(seconds=wait, early=True) for key, wait in early.items() if wait <= MOMENT}
     pause = pause_without_handler(unknown_after)
     for run, _ in unknown:
         if refused[run.key].state is not None:
@@ -86,13 +86,19 @@ def _count_starts(store: Base, runs: Iterable[Run]) -> Steps[tuple[Collection[Ru
     if not (paced := {key: rates for key, each in gates.items() if (rates := rates_of(limits, each))}):
         return (), {}
     yield from store.numbers(0)  # one begin at a time
-    s = t.latest_start.c
-    rows = yield from in_portions(sa.select(s.scope, s.began).where(s.scope.in_(KEYS)), set().union(*paced.values()))
-    early, starts = pace(paced, dict(rows), datetime.fromisoformat((yield from store.now())).timestamp())
+    s, latest = t.latest_start.c, (yield from latest_starts(store, set().union(*paced.values())))
+    early, starts = pace(paced, latest, (yield from store.clock()).timestamp())
     if starts:
         yield from in_portions(Delete(t.latest_start).where(s.scope.in_(KEYS)), [each.scope for each in starts])
         yield Query(sa.insert(t.latest_start), [each._asdict() for each in starts])
     return paced, early
+
+
+def latest_starts(store: Base, scopes: Collection[str]) -> Steps[dict[str, float]]:
+    s, now = t.latest_start.c, (yield from store.clock()).timestamp()
+    return dict(
+        (yield from in_portions(sa.select(s.scope, s.began).where(s.scope.in_(KEYS), s.began < now + 1), scopes))
+    )
 
 
 def _lack(runs: Iterable[Run], now: str, after: float) -> Steps[list[Run]]:

@@ -189,6 +189,7 @@ class SqlStore(Base):
     outdated = limits.outdated
 
     begin = begin_and_end.begin
+    latest_starts = begin_and_end.latest_starts
     settle = begin_and_end.settle
     commit_checkpoint = begin_and_end.commit_checkpoint
     compare = begin_and_end.compare

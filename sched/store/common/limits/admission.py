@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 from rota.sched.model.limits.admission import AGAIN, HeldGroup, Turns, held_by, overview, plan
 from rota.sched.model.limits.circuit import key_row
 from rota.sched.model.limits.gates import JOB, SWEPT
+from rota.sched.model.limits.gauge import after_start
 from rota.sched.model.limits.groups import gates_in
+from rota.sched.model.limits.pace import MOMENT, TOLERANCE, rated
 from rota.sched.store.common.limits.renew_gates import ChangingLimits, without_outdated
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
@@ -38,6 +40,9 @@ class Admitting(ChangingLimits, Protocol):
     def occupied(self) -> Steps[list[Slot]]:
         """The published runs that have limits."""
 
+    def latest_starts(self, scopes: Collection[str]) -> Steps[dict[str, float]]:
+        """The Unix times of the latest starts in these scopes of rates (`pace.py`), except any that lie in the future."""
+
     def free_jobs(self, ids: Sequence[str]) -> Steps[set[str]]:
         """Locks jobs, so that no new tick of them starts. Returns those without a run that is published or waits for a retry."""
 
@@ -51,12 +56,16 @@ class Admitting(ChangingLimits, Protocol):
 def limits_of(
     store: Admitting, gates: Iterable[str], known: Mapping[str, StoredLimit] | None = None
 ) -> Steps[dict[str, StoredLimit]]:
-    """Adds the limits that these gates name to `known`, and the rows of their keys."""
+    """Adds the limits that these gates name to `known`, and the rows of their keys. Slow rates count from their latest starts."""
     found, named = dict(known or {}), {gate for each in gates for gate in gates_in(each)}
     if names := {name for name, _ in named if not name.startswith(JOB)} - found.keys():
         found |= yield from store.named_limits(names)
     if names := {key_row(name, key) for name, key in named if name in found and SWEPT in found[name].state}:
         found |= yield from store.named_limits(names)
+    if slow := {scope: each for scope, each in rated(found, named).items() if each[2] <= 1 / MOMENT}:
+        for scope, began in (yield from store.latest_starts(slow)).items():
+            name, key, rate = slow[scope]
+            found[name] = after_start(found[name], key, round(began + 1 / rate - TOLERANCE / 2, 6))
     return found
 
 

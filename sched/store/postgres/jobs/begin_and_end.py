@@ -11,6 +11,7 @@ from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, partition_of
 from rota.sched.model.attempts import KEPT, NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
+from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.policy import to_columns
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
 from rota.sched.model.states import is_idle
@@ -107,6 +108,11 @@ select me.id, took.* from me left join took on true
 PACED = f"""
 select x.n, r.limits, r.handler from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r
 where {_MAY_BEGIN} and {_PACED} order by r.due_at
+"""
+
+GIVE_BACK = f"""
+update rota.run r set ready_at = clock_timestamp(), dispatch = 0 from {_REFS} with ordinality x(id, tick, dispatch, n)
+where {SAME_RUN} and r.dispatch = x.dispatch and r.{IDLE} and {_FREE} returning x.n, pg_notify('{WAKE_CHANNEL}', '')::text
 """
 
 STANDINGS = f"""
@@ -322,6 +328,9 @@ def begin(
         for n, _, handler in (row for row in paced if row[0] in waits):
             key, dispatch = refs[n - 1]
             early[key] = Standing("waiting", dispatch, handler, seconds=waits[n], early=True)
+        if back := [refs[n - 1] for n, seconds in waits.items() if seconds > MOMENT]:
+            for n, _ in (yield Query(GIVE_BACK, _refs(back))):
+                early[back[n - 1][0]] = Standing("waiting", 0, early[back[n - 1][0]].handler)
         begun += yield from _begin(sorted(refs[n - 1] for n, *_ in paced if n not in waits), params, counted=True)
         refs = _without(refs, {*early, *(run.key for run in begun)})
     begins = (yield from _refuse(begun, refs, handlers, unknown_after)) if refs else Begins(begun, {})

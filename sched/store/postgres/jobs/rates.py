@@ -11,7 +11,7 @@ from rota.sched.store.postgres.jobs.limits import named_limits
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
 K = TypeVar("K")
 
@@ -37,9 +37,17 @@ where s.scope = any(%(scopes)s::text[]) and s.scope = x.scope
   and (select count(*) from locked l join x y on (y.scope, y.before) = (l.scope, l.began)) = (select count(*) from x)
 returning 1
 """
+LATEST = """
+select scope, extract(epoch from began)::float8 from rota.latest_start
+where scope = any(%s::text[]) and began > 'epoch' and began < clock_timestamp() + interval '1 s'
+"""
 FORGET = """
 delete from rota.latest_start where scope = any(array(select scope from rota.latest_start where matters < now() for update skip locked))
 """
+
+
+def latest_starts(scopes: Collection[str]) -> Steps[dict[str, float]]:
+    return dict((yield Query(LATEST, [array(scopes)])))
 
 
 def count_starts(gates: Mapping[K, str]) -> Steps[dict[K, float]]:
