@@ -69,6 +69,7 @@ def run_scheduler(settings: Settings) -> int:
     async def run() -> None:
         scheduler = Scheduler(settings)
         gc.freeze()  # or each full collection would examine all imported modules
+        gc.set_threshold(20_000)  # the rows of a claim are gone before a collection would examine them
         await scheduler.run(stop_on_signals())
 
     asyncio.run(run())

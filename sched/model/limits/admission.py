@@ -251,7 +251,8 @@ def plan(  # noqa: PLR0913 - all that a look has read
             again.start(group)
         return again.states(limits, turns)
 
-    soonest = min((wait_of(gauges, group) for group in +made.held), default=math.inf)
+    cut_short = 0 < most <= made.take.total()
+    soonest = 0.0 if cut_short else min((wait_of(gauges, group) for group in +made.held), default=math.inf)
     trying = any("opened" in circuit.state for gauge in gauges.values() for circuit in gauge.circuits.values())
     probes = {group for group in made.take if trying and _opened(gauges, group)}
     wait = max(PACE, min(AGAIN, soonest))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -31,10 +31,11 @@ class Gauge:
         self.limit, self.state = limit, dict(limit.state)
         self._now, self._time, self._rule = now, now.timestamp(), limit.rule()
         self._each, self._keys = limit.code.get("each") or {}, limit.own.get("keys", {}).values()
+        self._rated = limit.has_rate
         self._next: dict[str, float] = dict(self.state.get("next", {}))
         """The time of the next start under each rate."""
         self.circuits: dict[str | None, Circuit] = {None: circuit_of(limit, None, self.state, now)}
-        self.used: Counter[str | None] = Counter()
+        self.used: defaultdict[str | None, int] = defaultdict(int)
         self._waiting: Counter[tuple[str, str | None]] = Counter()
         """The runs of each queue that no worker has begun. A queue without workers does not stop the others."""
         self._newest: dict[str | None, str] = {}
@@ -43,14 +44,17 @@ class Gauge:
     def count(self, queue: str, key: str, slot: Slot) -> None:
         """Counts slots."""
         for scope in (None, key):
-            self._newest[scope] = max(self._newest.get(scope, ""), slot.newest)
             self.used[scope] += slot.number
-            self._waiting[queue, scope] += 0 if slot.running else slot.number
+            if self._rated and not slot.running:
+                self._waiting[queue, scope] += slot.number
+            if scope in self.circuits and slot.newest > self._newest.get(scope, ""):
+                self._newest[scope] = slot.newest
 
     def holds(self, key: str, since: str) -> None:
         """Notes held runs."""
         for scope in (None, key):
-            self._since[scope] = min(self._since.get(scope, NEVER), since)
+            if scope in self.circuits and since < self._since.get(scope, NEVER):
+                self._since[scope] = since
 
     def recover(self) -> None:
         """Moves the breakers on, once all slots and held runs are known."""
@@ -73,7 +77,7 @@ class Gauge:
 
     def room(self) -> int:
         """The number of runs that may start now, whatever their keys. 0 if the state would have to count them."""
-        if self.circuits[None].wait() or SWEPT in self.state or self.limit.has_rate or self._rule.get("breaker"):
+        if self.circuits[None].wait() or SWEPT in self.state or self._rated or self._rule.get("breaker"):
             return 0
         fullest = max((used for scope, used in self.used.items() if scope is not None), default=0)
         taken = [(self._rule, self.used[None]), *((rule, fullest) for rule in (self._each, *self._keys))]
@@ -101,8 +105,8 @@ class Gauge:
         """Uses a slot."""
         for scope in (None, key):
             self.used[scope] += 1
-            self._waiting[queue, scope] += 1
-            if rate := self.rules(scope).get("rate"):
+            if rate := self._rated and self.rules(scope).get("rate"):
+                self._waiting[queue, scope] += 1
                 after = max(self._next.get(_name(scope), self._time), self._time - SLACK) + 1 / rate
                 self._next[_name(scope)] = round(after, 6)
         for circuit in self._circuits(key):
@@ -113,7 +117,7 @@ class Gauge:
 
         held: the keys of the runs that still wait.
         """
-        scopes = {scope for key in held for scope in (None, key)}
+        scopes = {scope for key in held for scope in (None, key)} if self._rated else ()
         later = {_name(scope): round(self._time, 6) for scope in scopes if self.rules(scope).get("rate")}
         known = {scope: at for scope, at in self._next.items() if at > self._time}
         self.state.pop("next", None)

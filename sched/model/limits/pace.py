@@ -41,7 +41,7 @@ def rated(
     limits: Mapping[str, StoredLimit], gates: Collection[tuple[str, str]]
 ) -> dict[str, tuple[str, str | None, float]]:
     """The limit, the key or None, and the rate of each scope of these gates. A scope is a hash of the first two."""
-    names = {name for name, _ in gates if name in limits and limits[name].has_rate}
+    names = {name for name in {name for name, _ in gates} & limits.keys() if limits[name].has_rate}
     return {
         hashlib.sha256(f"{name} {key!a}".encode()).hexdigest()[:36]: (name, key, rate)
         for name, key in [*((name, None) for name in names), *(gate for gate in gates if gate[0] in names)]

@@ -324,5 +324,14 @@ def same_run(row: str) -> str:
 
 SAME_RUN = same_run("x")
 
+FREE = """(r.xmax = 0 or exists (select from rota.run o where o.job_id = any(array[r.job_id])
+    and o.scheduled_for >= r.scheduled_for and o.scheduled_for <= r.scheduled_for for update skip locked))"""
+"""False if another transaction has locked run `r`.
+
+A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
+A row that no transaction has locked has no `xmax`. It skips the lookup, which would make begins and ends a quarter slower. A lock in
+the instant between that check and the write does hold up the batch, at most until the statement times out and is repeated.
+"""
+
 SAME_JOB = "j.id >= x.id and j.id <= x.id"
 """Matches job `j` with the id in `x`, in the same form. With `=`, a new store claimed its first 20,000 jobs at 350/s."""

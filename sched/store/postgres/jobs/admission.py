@@ -12,16 +12,18 @@ from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.attempts import Dispatch
+from rota.sched.model.limits import JOB
 from rota.sched.model.limits.admission import HeldGroup, Slot
 from rota.sched.model.states import is_under_way, takes_slot
 from rota.sched.store.common.limits.find_turns import BUSY_SCAN_PAUSE, SCAN_PAUSE, look
 from rota.sched.store.postgres.fragments import (
+    ALONE,
+    FREE,
     HELD,
     IDLE,
     LIVE_MEMBER,
     NO_OWN_RUN,
     SAME_RUN,
-    alone,
     array,
     gates,
     kinds,
@@ -120,27 +122,28 @@ def _admit(order: str) -> str:
     """SQL that starts the first runs of groups.
 
     A sweep reads the runs from a low watermark on, so the claim of a held run counts from here. If the limits of a run have changed, it
-    does not start, but passes them again (READY).
+    does not start, but passes them again (READY). A lock would leave an `xmax` in the row, and so slow down its begin and its end.
     """
     return f"""
 with {LIVE_MEMBER},
 next as materialized (
-  select r.* from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
-    select job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
-    where r.ready_at = {HELD} and r.limits = g.limits
-    order by {order} limit g.n for update skip locked) r
+  select r.*, j.paused, coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
+  from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
+    select ctid as place, job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
+    where r.ready_at = {HELD} and r.limits = g.limits and {FREE}
+    order by {order} limit g.n) r
+  left join lateral (select j.paused, {ALONE} as alone from rota.job j where j.id = r.id offset 0) j on true
 ),
 {kinds("next")},
 turn as materialized (
-  select id, tick, limits, coalesce({gates("next", "id", alone("next"), batch=True)} = limits collate "C", false) as starts from next
+  select place, paused, limits, coalesce({gates("next", "id", "alone", batch=True)} = limits collate "C", false) as starts from next
 )
 update rota.run r set state = 'waiting', dispatch = case when x.starts then nextval('rota.number') else 0 end,
   scheduler = %(member)s, claimed_at = clock_timestamp(), due_at = least(r.due_at, clock_timestamp()), dispatched_at = null,
   ready_at = case when not x.starts then clock_timestamp() end, limits = case when x.starts then r.limits end,
   paced = x.limits = any(%(paced)s::text[])
-from turn x where {SAME_RUN}
-returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100),
-  (select j.paused from rota.job j where j.id = x.id)
+from turn x where r.ctid = x.place and {FREE}
+returning x.limits, dispatch, job_id::text, {tick("scheduled_for")}, queue, left(handler, 100), left(tenant, 100), x.paused
 """
 
 

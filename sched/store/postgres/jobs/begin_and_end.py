@@ -22,6 +22,7 @@ from rota.sched.store.postgres.fragments import (
     DEATH,
     DIED_AGAIN,
     DURABLE,
+    FREE,
     IDLE,
     IS_SPOILED,
     LIVE_MEMBER,
@@ -56,15 +57,6 @@ if TYPE_CHECKING:
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
-_FREE = """(r.xmax = 0 or exists (select from rota.run o where o.job_id = any(array[r.job_id])
-    and o.scheduled_for >= r.scheduled_for and o.scheduled_for <= r.scheduled_for for update skip locked))"""
-"""False if another transaction has locked run `r`.
-
-A user's transaction can lock a run for as long as it likes (`on_conflict="replace"`), and must not hold up the rest of a batch.
-A row that no transaction has locked has no `xmax`. It skips the lookup, which would make begins and ends a quarter slower. A lock in
-the instant between that check and the write does hold up the batch, at most until the statement times out and is repeated.
-"""
-
 _COMMITTED = (
     "select c.value::text from rota.run_checkpoint c where c.job_id = r.job_id and c.scheduled_for = r.scheduled_for"
 )
@@ -83,7 +75,7 @@ _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
     and (%(handlers)s::text[] is null or r.handler = any(%(handlers)s))
     and (num_nonnulls({columns(checked_again("cancel", "key"), "r")}) = 0 or not ({IS_STOPPED} or {IS_NOTED}))
     and (num_nonnulls({columns(checked_again("pause"), "r")}) = 0 or not ({IS_PAUSED}))
-    and {_FREE}"""
+    and {FREE}"""
 _PACED = "(r.paced and r.limits is not null)"
 
 # Leaves out the runs that have a rate, unless their starts are counted.
@@ -112,7 +104,7 @@ where {_MAY_BEGIN} and {_PACED} order by r.due_at
 
 GIVE_BACK = f"""
 update rota.run r set ready_at = clock_timestamp(), dispatch = 0 from {_REFS} with ordinality x(id, tick, dispatch, n)
-where {SAME_RUN} and r.dispatch = x.dispatch and r.{IDLE} and {_FREE} returning x.n, pg_notify('{WAKE_CHANNEL}', '')::text
+where {SAME_RUN} and r.dispatch = x.dispatch and r.{IDLE} and {FREE} returning x.n, pg_notify('{WAKE_CHANNEL}', '')::text
 """
 
 STANDINGS = f"""
@@ -129,7 +121,7 @@ left join rota.member m on m.id = r.owner
 EXPIRE = f"""
 with gone as (
   delete from rota.run r using unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[]) x(id, tick)
-  where {SAME_RUN} and r.{PENDING} and r.expires_at <= clock_timestamp() and {_FREE} returning r.*
+  where {SAME_RUN} and r.{PENDING} and r.expires_at <= clock_timestamp() and {FREE} returning r.*
 )
 insert into rota.history ({PAST}, ended_at, outcome, reason, errors)
 select {PAST}, clock_timestamp(), 'expired', 'expired: it could not begin within ' || round(extract(epoch from
@@ -243,9 +235,9 @@ select n, null from valid
 """
 HOLDS = "select 1 from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running'"
 
-FINISH, RETURN, KEEP = (statement(f"{_FREE} and ") for statement in (_finish, _return, _keep))
+FINISH, RETURN, KEEP = (statement(f"{FREE} and ") for statement in (_finish, _return, _keep))
 _WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep(""), REPORT: REPORT}
-"""The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `_FREE`."""
+"""The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `FREE`."""
 
 COMPLETE = f"""
 with gone as (
