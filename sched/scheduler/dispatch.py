@@ -91,7 +91,7 @@ FULL_SECONDS = 0.5
 FEW = 50
 """After a round with fewer runs than this, the scheduler pauses for as long as the round took, but at most REST_SECONDS.
 
-Otherwise a slow stream of jobs would cost a whole round for each job.
+Otherwise a slow stream of jobs would cost a whole round for each job. A notification ends the pause.
 """
 REST_SECONDS = 0.005
 
@@ -157,7 +157,7 @@ class Dispatcher:
             elif wait:
                 await set_within(self.wake, wait)
             elif moved < FEW:
-                await asyncio.sleep(min(REST_SECONDS, clock() - began))
+                await set_within(self.wake, min(REST_SECONDS, clock() - began))
 
     async def round(self) -> tuple[int, float]:
         """Claims and publishes once. Returns the number of runs, and the time in seconds until the next round."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 import pytest
+from rota import Limit
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
 from rota.sched.member.stats import Stats
@@ -21,6 +22,7 @@ from rota.sched.model.edits import Pause, Resume, Update
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
+from rota.sched.store.conformance.limits import _Gate
 from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.postgres.jobs import pacing
@@ -385,6 +387,34 @@ def test_after_a_notification_a_scheduler_claims_before_it_polls_but_not_from_a_
     _hear(house.store, "", lambda: None, print)
     claimed = house.run(house.store.claim(member, (), 500))
     assert (len(claimed.dispatches), claimed.queues) == ((0, {}) if paused else (1, None))
+
+
+def test_a_stream_of_notifications_does_not_keep_a_scheduler_from_polling(house):
+    member, polled = house.join(), []
+    house.submit()
+    house.claim(member)
+    for _ in range(2):
+        house.submit()
+        _hear(house.store, "", lambda: None, print)
+        polled.append(house.run(house.store.claim(member, (), 500)).queues is not None)
+    assert polled == [False, True]
+
+
+def test_a_free_slot_costs_no_poll(house, monkeypatch):
+    monkeypatch.setattr(pacing, "POLL_SECONDS", 1000.0)
+    monkeypatch.setattr(pacing, "MAX_PAUSE", 1000.0)
+    monkeypatch.setattr("rota.sched.model.limits.admission.AGAIN", 1000.0)
+    gate = _Gate(house, Limit("api", running=1))
+    gate.submit(1, 2, 3)
+    gate.end(*gate.begin())
+    _hear(house.store, SLOT_NOTE, lambda: None, print)
+    first = house.run(house.store.claim(gate.scheduler, (), 500))
+    assert len(house.run(house.store.fire(gate.scheduler, 500)).dispatches) == 1
+    then = house.run(house.store.claim(gate.scheduler, (), 500))
+    assert [(each.firing, each.queues, each.wait > 0) for each in (first, then)] == [
+        (True, None, False),
+        (False, None, True),
+    ]
 
 
 async def test_behind_a_pooler_a_commit_wakes_the_scheduler(house, store_url, make_pgbouncer):

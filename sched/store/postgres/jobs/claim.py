@@ -195,15 +195,15 @@ def _claim_with_room(store: Base, me: SchedulerState, closed: Collection[str], l
 
 def _claim(store: Base, me: SchedulerState, closed: Collection[str], limit: int) -> Steps[Claimed]:
     wait, polled, busy = 0.0, False, True
-    me.set_lanes(closed)
-    if me.admitting and me.idle and time.monotonic() < me.poll_at:
-        return Claimed([], 0.0, firing=True, queues=None)  # a slot has become free, and nothing else has happened
+    if not me.set_lanes(closed) and (rest := pacing.wait_without_poll(me)) is not None:
+        return Claimed([], rest, firing=not rest, queues=None)  # only slots have become free
     told, me.told = me.told, False
-    if told and me.idle and limit:
+    if told and me.idle and me.next_at and limit:
+        me.next_at = 0.0  # so the next claim polls, however many notifications follow
         yield from _walk(me, me.due, CLAIM, limit)
-        if me.moved:  # the next claim polls
+        if me.moved:
             me.moved = me.claimed >= limit
-            return _claimed(me, limit, 0.0, busy=False, polled=False)
+            return _claimed(me, limit, pacing.HEAD_START, busy=False, polled=False)
     if me.idle or time.monotonic() >= me.poll_at:
         wait, busy = yield from _poll(me, closed, deaf=not store.listening)
         polled = True

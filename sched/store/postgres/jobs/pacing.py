@@ -34,6 +34,8 @@ DEAF_SECONDS = 5.0
 """Replaces WHOLE_SECONDS while notifications do not arrive."""
 BUSY_SECONDS = 5.0
 """For this long after a full claim, a scheduler counts as busy. A full queue interrupts the claims of a backlog."""
+HEAD_START = 0.01
+"""After a claim without a poll, that poll waits for this long. It would take a core from the broker or the worker."""
 TIGHT_SECONDS = 0.25
 """If no limit has had room for a whole claim, claims do not look again for this long."""
 LONG_AGO = 86_400.0
@@ -78,6 +80,10 @@ class SchedulerState:
     busy_until: float = 0.0
     """The scheduler has a backlog until then, because a claim has published as many runs as it could."""
     poll_at: float = 0.0
+    next_at: float = 0.0
+    """The time when something is due, if the last poll has announced a sleep. Otherwise 0."""
+    admitted: bool = False
+    """Whether the last claim has done nothing but ask for an admission."""
     rested_at: float = 0.0
     """The earliest time for a poll that is only a guess, so that polls take at most their share of the time."""
     deep_at: float = 0.0
@@ -198,6 +204,7 @@ def plan_polls(me: SchedulerState, poll: Poll, began: float, ended: float, *, de
         me.deep_at = ended + DEEP_SECONDS
     if began >= me.whole_at:
         me.whole_at = ended + max(DEAF_SECONDS if deaf else WHOLE_SECONDS, took / WHOLE_SHARE)
+    me.next_at = ended + poll.next_s if me.idle else 0.0
     me.fire_at = math.inf if poll.schedule_s is None else ended + poll.schedule_s
 
 
@@ -224,6 +231,16 @@ def wait_after_poll(me: SchedulerState, poll: Poll, ended: float) -> float:
     """The seconds until something is due, held runs may start, or the next poll comes."""
     turn_s = me.turn_at - ended if me.any_held else math.inf
     return max(0.0, min(poll.next_s, turn_s, me.poll_at - ended))
+
+
+def wait_without_poll(me: SchedulerState) -> float | None:
+    """0 if held runs may start, and then the rest of the sleep that this has interrupted. None if the claim has to poll."""
+    now, admitted = time.monotonic(), me.admitted
+    asleep = me.idle and now < min(me.poll_at, me.next_at)
+    me.admitted = asleep and me.any_held and now >= me.turn_at
+    if me.admitted:
+        return 0.0
+    return min(me.poll_at, me.next_at, me.turn_at if me.any_held else math.inf) - now if asleep and admitted else None
 
 
 def wait_after_claim(me: SchedulerState, wait: float, *, busy: bool, firing: bool) -> float:
