@@ -54,6 +54,7 @@ class Transaction(Generic[T]):
     deadline: the monotonic time at which the link gives up, if that is before the end of its own time limit.
     reads: it writes nothing, so in SQLite it does not take the lock of the writers.
     generic: one plan suits all values of its parameters, so the database plans each statement only once.
+    last: it ends a handler's transaction, which rolls back after any error. So on a borrowed connection it needs no savepoint.
     """
 
     name: str
@@ -65,6 +66,7 @@ class Transaction(Generic[T]):
     deadline: float = math.inf
     reads: bool = False
     generic: bool = False
+    last: bool = False
 
     def with_steps(self, steps: Callable[[], Steps[U]]) -> Transaction[U]:
         """Returns a transaction with the same name and options, which runs other steps."""

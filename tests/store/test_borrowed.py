@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 
 import psycopg
 import pytest
 import sqlalchemy as sa
 from rota import App, AsyncClient, Client, Submission, after, every
-from rota.sched.base.errors import Conflict, UsageError
+from rota.sched.base.errors import Conflict, Unreachable, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
 from rota.sched.store.common.submit import BATCH
@@ -288,6 +289,23 @@ def test_a_locked_run_begins_and_ends_once_it_is_free(place):
         assert house.run(place.store.settle(ends))[running.key].locked
     assert house.begin(worker, waiting)
     assert not house.run(place.store.settle(ends))
+
+
+@on(POSTGRES)
+def test_the_last_step_of_a_transaction_sets_no_savepoint_and_still_creates_a_missing_day(place):
+    *_, run = place.house.started()
+    complete = replace(place.store.settle([End(run.key, run.fence, "succeeded", waits=True)]), last=True)
+    for name in place.sql(
+        "select inhrelid::regclass::text from pg_inherits where inhparent = 'rota.history'::regclass"
+    ):
+        place.sql(f"drop table {name}")
+    with psycopg.connect(place.url) as connection:
+        with pytest.raises(Unreachable, match="no table for today"):
+            place.store.run_on(connection, complete)
+        assert connection.info.transaction_status == psycopg.pq.TransactionStatus.INERROR
+        connection.rollback()
+        assert place.store.run_on(connection, complete) == {}
+    assert place.sql("select outcome from rota.history") == ["succeeded"]
 
 
 @on(POSTGRES)

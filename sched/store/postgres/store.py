@@ -279,6 +279,8 @@ class PostgresStore(Base):
             return run_on(connection, txn, self.masked_url)
         except StoreFault as fault:
             self._add_day(fault.__cause__, fault)
+            if txn.last:
+                raise Unreachable(_NO_DAY) from fault
         return run_on(connection, txn, self.masked_url)
 
     async def arun_on(self, connection: object, txn: Transaction[T]) -> T:

@@ -10,6 +10,7 @@ import logging
 import re
 import warnings
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
 from weakref import WeakKeyDictionary
 
@@ -208,7 +209,7 @@ class DjangoTransaction(HandlerTransaction):
     def drive(self, txn: Transaction[Any]) -> Any:
         self.database.validate_thread_sharing()
         with self.database.wrap_database_errors:
-            return self._pools.store.run_on(self.database.connection, txn)
+            return self._pools.store.run_on(self.database.connection, replace(txn, last=not self._takes_calls))
 
     def _execute(self, runs: list[list[Write]]) -> None:
         execute(self.database, *runs)

@@ -78,22 +78,23 @@ def _step(connection: Borrowed, txn: Transaction[T], url: str) -> Work[T]:
             "connection is in autocommit mode and outside a transaction, so the job could not be part of one: "
             f"open a transaction ({_HOW_TO_BEGIN[type(connection)]}), or leave `connection` out"
         )
-    yield connection.command(_SAVE)
+    undo = () if txn.last else (_UNDO, _KEEP)
+    if undo:
+        yield connection.command(_SAVE)
     try:
         value = yield from _with_iso_dates(connection, txn)
     except GeneratorExit:
         raise
     except BaseException as error:
         with suppress(Exception):  # the connection is lost
-            yield connection.command(_UNDO)
-            yield connection.command(_KEEP)
+            for command in undo:
+                yield connection.command(command)
         if (cause := as_psycopg(error)) is None or is_temporary(cause):
             raise
         own = translate(cause)
         raise (without_tables(own, url) if isinstance(own, NotMigrated) else own) from cause
-    if txn.dry:
-        yield connection.command(_UNDO)
-    yield connection.command(_KEEP)
+    for command in undo if txn.dry else undo[1:]:
+        yield connection.command(command)
     if (name := _database(url)) and connection.database not in {None, name}:
         warn_of_other_store(connection.database, url)
     return value
