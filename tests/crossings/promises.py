@@ -112,15 +112,27 @@ class OldDataNeverWins(Promise):
 
 
 class NothingPausedRuns(Promise):
-    """Messages that the broker has continue under the pause of a job or queue, but not under that of a limit."""
+    """A published first attempt begins under the pause of its job, and any message under that of its queue. None does under a limit's."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self._begun: set[Run] = set()
+        self._redriven: set[Run] = set()
 
     def published(self, run: Run) -> None:
         job = run.job
         expect(job.queue not in self.model.paused_queues, f"{run} is published, although its queue is paused")
-        exempt = job.recurring and (run.published or (run.extra and not (run.backfilled and job.alone)))
+        exempt = run.published or (run.extra and not (run.backfilled and job.alone))
         expect(exempt or not job.paused, f"{run} is published, although it is paused")
 
+    def buried(self, run: Run) -> None:
+        self._redriven.add(run)
+
     def began(self, run: Run, attempt: Attempt) -> None:
+        asked = run in self._redriven or (run.extra and not run.backfilled)
+        again = run in self._begun or run.backfilled
+        expect(asked or not (again and run.job.paused), f"{run} began again, although it is paused")
+        self._begun.add(run)
         for rule in self.model.rules(run.job):
             expect(not self.model.paused(rule, self.world.now), f"{run} began, although {rule} is paused")
 

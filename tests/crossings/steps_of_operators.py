@@ -144,7 +144,9 @@ def redrive_kept_out(world: World, dice: Dice) -> None:
 def revive(world: World, run: Run) -> None:
     world.say(f"redrive {run}")
     world.client.redrive(run.job.id + (run.tick and f"@{run.tick}"))
-    run.state = "cancelled" if run.job.replaced else "pending"
+    if run.job.replaced:
+        return
+    run.state, run.job.paused = "pending", run.job.paused and run.job.recurring
     run.due, run.last, run.losses, run.refused = world.now, False, 0, []
 
 

@@ -215,3 +215,13 @@ def test_a_replacement_that_commits_after_a_hand_back_stops_the_run(place):
         cell.take_the_way()
         place.house.run(transaction()(place.house.store.note_replaced)(cell.job.id, cell.job.id))
         assert (cell.begin(), client.get(cell.job).state) == ([], "cancelled")
+
+
+@on_every_store
+def test_the_paused_retry_of_a_job_with_a_limit_takes_no_slot(place):
+    with closing(Client(place.house.store, "ann")) as client:
+        place.house.run(place.house.store.limits(SetLimit("queue:mail", running=1)))
+        cell = Cell(place.house, client, "retry", None, once=True)
+        cell.take_the_way()
+        client.pause(cell.job)
+        assert place.house.claim(cell.scheduler) == []

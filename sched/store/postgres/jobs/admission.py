@@ -127,7 +127,8 @@ def _admit(order: str) -> str:
     return f"""
 with {LIVE_MEMBER},
 next as materialized (
-  select r.*, j.paused, coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
+  select r.*, j.paused or exists (select from rota.paused_run p where p.job_id = r.id offset 0) as paused,
+    coalesce(j.alone, strpos(r.limits, '["{JOB}' || r.id) > 0) as alone
   from me cross join unnest(%(groups)s::text[], %(numbers)s::int[]) g(limits, n) cross join lateral (
     select ctid as place, job_id as id, scheduled_for as tick, queue, handler, tenant, args, predecessor, limits from rota.run r
     where r.ready_at = {HELD} and r.limits = g.limits and {FREE}
