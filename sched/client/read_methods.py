@@ -191,12 +191,14 @@ class ReadMethods(Base):
 
         If `wait` knows the handler, the result has the type of the handler's return annotation. Otherwise it is JSON.
 
-        On Postgres, a second connection hears of the end at once, for up to 64 jobs of a client. Otherwise, and behind a pooler, `wait`
-        reads the store again after 20 ms, and then less often, down to once a second. It continues after an outage of the store.
+        On Postgres, a second connection hears of the end at once, for up to 64 jobs of a client. `wait` also reads the store again after
+        20 ms, and then less often, down to once a second. That finds the end on other stores, behind a pooler, and if an open
+        transaction had already written it. `wait` continues after an outage of the store.
         A dead run raises RunFailed at once. If you redrive the run, call `wait` again.
 
         Args:
-            target: the result of `submit`, or the id or key of a job that runs once. For a schedule, one of its runs as `JOB@TIME`.
+            target: the result of `submit`, or the id or key of a job that runs once. For a schedule, its next run or an earlier one, as
+                `JOB@TIME`.
             timeout: the longest time to wait. Default: without end. If the store does not answer, a request can take longer, up to
                 the timeout of this client.
             handler: the job's handler. The result of `submit` already knows it.

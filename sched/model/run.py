@@ -407,6 +407,7 @@ class Run(NamedTuple):
             missed=self.missed,
             errors=self.errors,
             backfill=self.backfill,
+            limits=self.limits,
             lineage=json.dumps([*json.loads(self.lineage or "[]"), entry]),
         )._replace(ready_at=ready, args=args or self.args)
 

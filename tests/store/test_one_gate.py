@@ -106,6 +106,21 @@ def test_the_backfill_of_a_paused_schedule_waits_for_the_resume(way):
 
 
 @on_every_store
+@pytest.mark.parametrize("other", ["dead", "running"])
+def test_the_redriven_runs_of_a_schedule_that_has_ended_still_do_not_overlap(way, other):
+    job = way.client.submit(SEND, every("1m", overlap="skip", max_runs=2))
+    for last in (False, True):
+        way.house.bed.pass_time(61)
+        (run,) = way.begin()
+        if not last or other == "dead":
+            way.end(run, "dead")
+    assert way.client.get(job).job is None
+    way.client.redrive(job)
+    assert len(way.begin()) == (other == "dead")
+    assert sorted(row["state"] for row in way.client.runs(job=job)) == ["held", "running"]
+
+
+@on_every_store
 def test_a_cancel_by_filter_spares_a_job_that_no_longer_matches(way, monkeypatch):
     job = way.client.submit(Call("send", {"customer": 7}, "mail"), after("1h"))
     change = way.house.store.change

@@ -277,7 +277,7 @@ def test_the_number_of_held_runs_does_not_slow_down_the_next_start(house):
             assert not plan.scanned_whole() & {"run"}
         return lanes.buffers, admit.buffers
 
-    few, many = costs(1, 1_000), costs(60_000, 160_000)
+    few, many = costs(1, 1_000), costs(-160_000, -60_000)  # a rollback has left its mark on the first runs
     assert all(b <= 1.3 * a + 10 for a, b in zip(few, many, strict=True)), (few, many)
 
 

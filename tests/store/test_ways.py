@@ -225,3 +225,13 @@ def test_the_paused_retry_of_a_job_with_a_limit_takes_no_slot(place):
         cell.take_the_way()
         client.pause(cell.job)
         assert place.house.claim(cell.scheduler) == []
+
+
+@on_every_store
+def test_an_explanation_says_first_that_a_run_is_too_late(place):
+    with closing(Client(place.house.store, "ann")) as client:
+        job = client.submit(SEND, expires="1m")
+        place.house.claim(place.house.join())
+        assert client.explain(job)[0].code != "too_late"
+        place.house.bed.pass_time(61)
+        assert client.explain(job)[0].code == "too_late"

@@ -44,8 +44,8 @@ SEARCHED = 1000
 _SHARED = ("paused", "no_scheduler", "no_worker", "queue_full")
 """The causes that several runs of a job can share, so that each is named once."""
 
-_FIRST = ("paused", "worker_gone", "no_scheduler", "no_worker", "no_handler", "unknown_argument")
-"""The causes that last until someone acts, in the order in which to fix them."""
+_FIRST = ("too_late", "paused", "worker_gone", "no_scheduler", "no_worker", "no_handler", "unknown_argument")
+"""The causes that last, in the order in which to fix them."""
 
 
 def explain(view: JobView, status: StatusView, target: str, schedule: Row | None = None) -> list[Reason]:
@@ -87,7 +87,7 @@ def _once(reasons: list[Reason]) -> list[Reason]:
 def _urgency(reason: Reason) -> float:
     if reason.code in _FIRST:
         return _FIRST.index(reason.code)
-    return 0.5 if reason.remedy.startswith("rota limits resume") else len(_FIRST)  # it is a pause, too
+    return 1.5 if reason.remedy.startswith("rota limits resume") else len(_FIRST)  # it is a pause, too
 
 
 def _key_used(view: JobView, target: str) -> Iterator[Reason]:

@@ -46,6 +46,9 @@ def of_run(run: Row, job: Row | None, status: StatusView) -> list[Reason]:
             found = [first._replace(text=first.text + _interrupted(run)), *others]
         case _:
             assert_never(state)
+    if state != "running" and run["expires_at"] and run["expires_at"] <= status.now:
+        text = f"{run_text(run)} had to start by {time_text(run['expires_at'])}. A scheduler soon ends it as expired."
+        found.insert(0, Reason("too_late", text, f"rota show {short(run['job_id'])}"))
     return [*_paused(run, job), *found]
 
 

@@ -90,7 +90,7 @@ _ATTEMPTS = ("attempt", "losses", "fence", "owner", "due_at", "claimed_at", "beg
 PAST = columns(("job_id", "scheduled_for", *INHERITED_BY_HISTORY, *_ATTEMPTS))
 """The columns of a run that `history` keeps. It keeps `errors`, too, but FINISH adds to them first."""
 
-DEAD_COLUMNS = ("job_id", "scheduled_for", *INHERITED, *_ATTEMPTS, "part", "catchup", "missed")
+DEAD_COLUMNS = ("job_id", "scheduled_for", *INHERITED, *_ATTEMPTS, "part", "catchup", "missed", "limits")
 DEAD = columns(DEAD_COLUMNS)
 """The columns of a run that `dead` keeps, besides `errors`. A redrive needs them to restore the run."""
 
@@ -217,13 +217,12 @@ ALONE = "coalesce(j.schedule ->> 'overlap', 'allow') <> 'allow'"
 
 
 def alone(run: str) -> str:
-    """SQL that is true if a run must not overlap others of its job. `run` has its key as `id` and `tick`.
+    """SQL that is true if a run must not overlap others of its job. `run` has its job as `id`.
 
-    Once a schedule has ended, only its runs know that they take turns: this run, or those that are held.
+    Once a schedule has ended, only its runs know that they take turns. A dead one keeps its gates for that.
     """
     return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
-      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}' || o.job_id) > 0
-        and (o.state = 'held' or o.scheduled_for = {run}.tick)))"""
+      select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}' || o.job_id) > 0))"""
 
 
 def only_alone(limits: str) -> str:

@@ -226,6 +226,7 @@ create table rota.dead (
   errors jsonb,
   lineage jsonb,
   backfill text,
+  limits text collate "C",                  -- they say whether it may overlap others, also after its schedule has ended
   primary key (job_id, scheduled_for)
 ) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_delay = 0);
 create index dead_queue on rota.dead (queue, died_at);

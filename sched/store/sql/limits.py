@@ -35,9 +35,9 @@ _OPTIONS = _OPTIONS.where(t.handler.c.name.in_(KEYS))
 _SCHEDULES = sa.select(_j.id, _j.schedule).where(_j.id.in_(sa.bindparam("ids", expanding=True)), _j.recurring)
 _HAS_MESSAGE = sa.or_(_r.ready_at.is_(None), _r.dispatch != 0)
 """A run that has lost its worker waits for a scheduler, but the broker can still deliver its message."""
-_ALONE = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.state == "held")
+_ALONE = sa.select(_r.job_id).where(_r.job_id.in_(sa.bindparam("ids", expanding=True)), _r.ended_at.is_(None))
 _ALONE = _ALONE.where(_r.limits.contains(f'["{JOB}' + _r.job_id))
-"""Once a schedule has ended, only its runs know that they take turns: each run for itself, and those that are held for all."""
+"""Once a schedule has ended, only its runs know that they take turns. A dead one keeps its gates for that."""
 _HELD = sa.select(*t.RUN).where(_r.state == "held")
 
 
@@ -151,5 +151,4 @@ def gates_of(store: Base, runs: Sequence[Run], new: Collection[RunKey] = ()) -> 
     alone = {job for job, schedule in schedules.items() if takes_turns(schedule)}
     if ended := {run.job_id for run in runs if run.key not in new} - schedules.keys():
         alone |= {job for (job,) in (yield Query(_ALONE, {"ids": sorted(ended)}))}
-    own = {run.key for run in runs if run.job_id in ended and is_alone(run)}
-    return {run.key: gates(limits(run), run, alone=run.job_id in alone or run.key in own) for run in runs}
+    return {run.key: gates(limits(run), run, alone=run.job_id in alone) for run in runs}

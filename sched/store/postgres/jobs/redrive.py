@@ -67,13 +67,13 @@ with {_LOCKED},
 start as materialized (select greatest(clock_timestamp(), %(ready_from)s::timestamptz) as at),
 again as (
   insert into rota.run (job_id, scheduled_for, part, state, dispatch, {JOB_TO_RUN}, errors,
-    lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill)
+    lineage, due_at, claimed_at, ready_at, expires_at, catchup, missed, backfill, limits)
   select k.job_id, k.scheduled_for, k.part, 'waiting', 0, {columns(INHERITED, "k", args="coalesce(%(args)s::jsonb, k.args || %(arg)s::jsonb, k.args)")}, k.errors,
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)
       || case when coalesce(%(args)s::jsonb, %(arg)s::jsonb) is null then '{{}}' else jsonb_build_object('args', k.args) end),
-    ready, ready, ready, ready + make_interval(secs => (k.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill
+    ready, ready, ready, ready + make_interval(secs => (k.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill, k.limits
   from locked k cross join lateral (select start.at + make_interval(secs => %(spacing)s * (k.n - 1)) as ready from start) t
   on conflict do nothing
   returning job_id, scheduled_for, queue, claimed_at

@@ -48,7 +48,7 @@ end $$;
 
 alter table rota.job add column reported_handler text;
 alter table rota.run add column reported_handler text, add column paced boolean not null default false;
-alter table rota.dead add column reported_handler text;
+alter table rota.dead add column reported_handler text, add column limits text collate "C";
 alter table rota.need add column own boolean, add column leaf boolean;
 alter table rota.job add column members_paused boolean;
 update rota.member set state = 'dead', ended_at = clock_timestamp(), wakes_at = null where state = 'live';
