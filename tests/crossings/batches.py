@@ -175,7 +175,7 @@ def pause_with_members(world: World, dice: Dice) -> None:
 
     def note_pause(*, paused: bool) -> None:
         for each in (job, *_below(job, _is_waiting)):
-            each.paused = paused and not each.run().published
+            each.paused = paused and (each.alive or not each.run().published)
 
     world.publish()
     world.tell("stepped")

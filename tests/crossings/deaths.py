@@ -55,7 +55,7 @@ def loop(world: World, dice: Dice) -> None:
 def _go_on(world: World, dice: Dice, attempt: Open) -> None:
     run, number = attempt.message.run, next(world.model.numbers)
     args = {"n": number, "customer": dice.choice(dice.customers)}
-    job = Job("", f"job-{number}", "shop", "poll", args, world.now, run.job.tenant, stems=run.job.bequest)
+    job = Job("", f"job-{number}", "shop", "poll", args, world.now, stems=run.job.bequest)
     world.say(f"{job} follows {run}")
     RunContext(attempt.attempt, world.place.pools, Trusted()).follow(attempt.worker.app.handlers["poll"].call(**args))
     job.id = attempt.attempt.pending.jobs[-1].id
