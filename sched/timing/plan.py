@@ -117,8 +117,11 @@ def advance(  # noqa: PLR0913 - the state of the job
     following = next_tick(schedule, cursor, cursor)
     if not live and (left is None or left > 1) and following is not None and following > now:
         # Nearly every claim finds one tick, on time. The policies have nothing to decide then, and would take five times as long.
-        lateness = now - cursor - jitter_of(schedule, job_id, cursor, following)
-        if lateness.total_seconds() <= (GRACE if schedule.grace is None else schedule.grace):
+        grace, late = GRACE if schedule.grace is None else schedule.grace, now - cursor
+        if (
+            late.total_seconds() <= grace
+            or (late - jitter_of(schedule, job_id, cursor, following)).total_seconds() <= grace
+        ):
             run = NewRun(cursor, catchup=False, missed=missed)
             return Advance((run,), (), following, due_time(schedule, job_id, following, cursor), 0)
     return by_policies(schedule, job_id, cursor, now, live=live, left=left, missed=missed)

@@ -40,7 +40,7 @@ class Service(threading.Thread):
         self._broker_url = broker_url
 
     def run(self):
-        while not self.over.is_set():
+        while not self.over.wait(0.1):  # connections without a pause can keep a broker from stopping
             with contextlib.suppress(pika.exceptions.AMQPError, OSError):
                 self._submit()
 
@@ -72,7 +72,8 @@ def test_brk_01_brk_06_brk_16_jobs_accepted_while_connections_break_run_once(nod
         fleet.until("both members to be ready", lambda: fleet.value(f"{READY}") == 2)
         service = Service(node_url)
         service.start()
-        with Client.open(fleet.store) as client:
+        with Client.open(fleet.store) as client, contextlib.ExitStack() as stack:
+            stack.callback(service.over.set)
             for n in itertools.count():
                 client.submit(effect.call(key=f"store-{n}"))
                 if n in {15, 30, 45}:
@@ -85,7 +86,6 @@ def test_brk_01_brk_06_brk_16_jobs_accepted_while_connections_break_run_once(nod
                 if n == 80:
                     break
                 time.sleep(0.02)
-        service.over.set()
         service.join()
         expected = {"probe", *(f"store-{m}" for m in range(81)), *(f"amqp-{m}" for m in range(service.confirmed))}
         fleet.until("all effects", lambda: fleet.value("select count(*) from demo_effect") >= len(expected))

@@ -44,7 +44,8 @@ def quoted(values: Iterable[str]) -> str:
 
 def repeating(values: Sequence[object]) -> str:
     """Like `array`, for times, numbers, short texts and None. Most values of a batch are equal, so each is formatted once."""
-    texts = {value: "null" if value is None else quoted([str(value)])[1:-1] for value in set(values)}
+    texts = {value: quoted([value])[1:-1] if isinstance(value, str) else f'"{value}"' for value in set(values)}
+    texts[None] = "null"
     return text_array(map(texts.__getitem__, values))
 
 
