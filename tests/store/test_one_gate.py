@@ -329,3 +329,15 @@ def test_two_batches_cannot_add_each_other_under_repeatable_read(store_url):
         add(one, adders[0], batches[1])
         with pytest.raises(psycopg.errors.SerializationFailure):
             add(two, adders[1], batches[0])
+
+
+@pytest.mark.parametrize("change", ["cancel", "pause"])
+def test_an_old_snapshot_adds_no_member_to_a_batch_that_was_stopped_since(store_url, change):
+    with Client.open(store_url) as client, psycopg.connect(store_url) as connection:
+        adder = client.submit(SEND, after("1h")).id
+        batch = client.submit(SEND, needs=[Submission(SEND, needs=[adder])])
+        connection.execute("set transaction isolation level repeatable read; select 1")
+        getattr(client, change)(batch, members=True)
+        (job,) = new_jobs([SEND])
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            drive(connection, submit_jobs(client.store, [job._replace(joins=adder)], own_transaction=False).steps())

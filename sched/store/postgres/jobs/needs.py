@@ -91,6 +91,10 @@ CANCELLED = f"""
 select x.id::text from {_IDS} where (select true from rota.job j where j.id = x.id) is null
   and (select h.outcome from rota.history h where h.job_id = x.id limit 1) = 'cancelled'
 """
+# A handler's old snapshot would miss the cancel or pause of a batch. This raises a serialization failure then.
+UNCHANGED = """
+select from rota.job where id = any(%(ids)s::uuid[]) and current_setting('transaction_isolation') <> 'read committed' order by id for share
+"""
 PAUSED_WITH_MEMBERS = (
     f"select x.id::text from {_IDS} where (select j.paused and j.members_paused from rota.job j where j.id = x.id)"
 )
@@ -292,7 +296,8 @@ def note_members_paused(waiter: str) -> Steps[None]:
 
 
 def paused_with_members(ids: Sequence[str]) -> Steps[set[str]]:
-    return _ids(PAUSED_WITH_MEMBERS, ids)
+    yield from _by_ids(UNCHANGED, ids)
+    return (yield from _ids(PAUSED_WITH_MEMBERS, ids))
 
 
 def lock_edges() -> Steps[None]:
