@@ -1522,6 +1522,6 @@ MUTATIONS = (
         "crossing-rate-counts-only-publishes",
         0,
         (Edit("sched/store/sql/begin_and_end.py", "if run.limits and store.paces}", "if False}"),),
-        (f"{CROSSINGS}[500011]",),
+        (f"{CROSSINGS}[500026]",),
     ),
 )
