@@ -99,7 +99,6 @@ _EXPRESSIONS = {
     "job_id": "job_id::text",
     "scheduled_for": tick("scheduled_for"),
     "unknown_since": tick("unknown_since"),
-    "ready_at": tick(f"nullif(ready_at, {HELD})"),
     "queue_paused": "coalesce((select q.paused from rota.queue q where q.name = x.queue), false)",
     "changes": "coalesce(changes, '[]')",
     "overdue": OVERDUE_JOB,
