@@ -11,6 +11,7 @@ signals on, and ends as the fork does. `fork_server.py` is the parent of the for
 from __future__ import annotations
 
 import atexit
+import contextlib
 import marshal
 import os
 import select
@@ -80,7 +81,8 @@ class Fork:
 
     def send_signal(self, number: int) -> None:
         if self.poll() is None:
-            os.kill(self.pid, number)
+            with contextlib.suppress(ProcessLookupError):  # as Popen does: it can end at any moment
+                os.kill(self.pid, number)
 
     def terminate(self) -> None:
         self.send_signal(signal.SIGTERM)

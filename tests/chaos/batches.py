@@ -78,10 +78,14 @@ class Batches:
         _answered(partial(client.resume, "pausing"))
 
     def _backfill(self, client: Client, _: object = None) -> None:
-        """Backfill each schedule from its first effect on. A clock that jumps does not make the range longer than the run."""
+        """Backfill each schedule from its first effect on. A clock that jumps does not make the range longer than the run.
+
+        A tick that an outage has delayed can become the first effect after the load has ended. The range still reaches the last owed tick.
+        """
         for name in SCHEDULES:
             if ticks := self._ticks(name):
-                start, end = (datetime.fromtimestamp(min(ticks) + n, UTC) for n in (0, self._seconds))
+                last = self._last_ticks.get(name, min(ticks) + self._seconds)
+                start, end = (datetime.fromtimestamp(tick, UTC) for tick in (min(ticks), last))
                 with suppress(Unreachable):
                     self._backfilled.append(len(client.backfill(name, start, end).runs))
 
