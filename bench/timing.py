@@ -68,7 +68,7 @@ def _measured(what: str, count: int, work: Callable[[], T]) -> T:
 
 
 def _plan(schedules: list[Schedule]) -> None:
-    """Plan schedules as a submit and the first claim do."""
+    """Plan schedules as a submit and a late claim do."""
     for schedule in schedules:
         tick = first_tick(schedule, START)
         advance(schedule, "01a22b2f-67dd-798b-aad5-ddfa2588df71", tick, tick, live=False)

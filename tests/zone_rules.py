@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rota.sched.model import planning
 from rota.sched.timing import ticks, zones
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ CACHES = (
     zones.zone,
     zones._periods,
     ticks._next_of_cron,
+    planning._ticks,
 )
 
 

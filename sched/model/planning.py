@@ -7,17 +7,17 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, field, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.durations import rfc3339, shifted
 from rota.sched.base.errors import RotaError
-from rota.sched.timing.plan import Advance, advance, due_time
+from rota.sched.timing.plan import GRACE, Advance, advance, due_time
 from rota.sched.timing.policies import BUFFERS
 from rota.sched.timing.recompute import by_current_rules, corrected, zone_mark
 from rota.sched.timing.schedule import Schedule
-from rota.sched.timing.ticks import first_tick, next_tick
+from rota.sched.timing.ticks import first_tick, jitter_of, next_tick
 from rota.sched.timing.zones import zone_source
 
 if TYPE_CHECKING:
@@ -35,13 +35,35 @@ def first_due(schedule: Schedule, job_id: str, now: datetime) -> tuple[datetime,
     return first, due_time(schedule, job_id, first, first), zone_mark(schedule, first)
 
 
-@lru_cache(maxsize=2048)
+@lru_cache(maxsize=8192)
 def _parsed(schedule: str) -> Schedule:
     """Many jobs share a schedule, and checking it takes longer than planning its tick."""
     return Schedule.from_json(json.loads(schedule))
 
 
-@lru_cache(maxsize=2048)
+class _Ticks(NamedTuple):
+    """A stored tick, the two after it, and the zone mark of the next. Most jobs share them with others."""
+
+    schedule: Schedule
+    at: datetime
+    next: datetime
+    later: datetime | None
+    mark: str | None
+    grace: timedelta
+
+
+@lru_cache(maxsize=8192)
+def _ticks(stored: str, cursor: str) -> _Ticks | None:
+    """None if this tick is the last."""
+    schedule, at = _parsed(stored), datetime.fromisoformat(cursor)
+    if (following := next_tick(schedule, at, at)) is None:
+        return None
+    later = next_tick(schedule, following, at) if schedule.jitter else None
+    grace = timedelta(seconds=GRACE if schedule.grace is None else schedule.grace)
+    return _Ticks(schedule, at, following, later, zone_mark(schedule, following), grace)
+
+
+@lru_cache(maxsize=8192)
 def takes_turns(schedule: str | None) -> bool:
     """Whether the ticks of a stored schedule depend on its live runs."""
     try:
@@ -141,9 +163,29 @@ class TickPlan:
         beside: given if it has backfilled runs, and its runs must not overlap.
         """
         try:
-            self._add(due, live, beside)
+            if live or beside or not self._add_punctual(due):
+                self._add(due, live, beside)
         except Exception as error:  # noqa: BLE001 - a row may hold anything
             self.broken.append((due.job_id, not_computed(error)))
+
+    def _add_punctual(self, due: Due) -> bool:
+        """Plans a job without live runs if it has one due tick, which is on time. Returns whether it has.
+
+        That is nearly every job. The policies have nothing to decide then, and would take ten times as long.
+        """
+        ticks = _ticks(due.schedule, due.cursor)
+        if ticks is None or due.ahead or (due.left is not None and due.left <= 1):
+            return False
+        schedule, at, following, later, mark, grace = ticks
+        late = self.now - at
+        if following <= self.now or by_current_rules(schedule, at, due.zone_data, self.now) != at:
+            return False
+        if late > grace and late - jitter_of(schedule, due.job_id, at, following) > grace:
+            return False
+        due_at = following + jitter_of(schedule, due.job_id, following, later) if schedule.jitter else following
+        self.fired.append(Fire(due.job_id, at, False, due.missed))
+        self.moved.append(Move(due.job_id, following, due_at, 1, 0, mark))
+        return True
 
     def _add(self, due: Due, live: int, beside: Beside | None) -> None:
         cursor = datetime.fromisoformat(due.cursor)

@@ -93,16 +93,17 @@ def read_field(name: str, field: str) -> Field:
         elif name == "day of week" and (found := _NTH.fullmatch(part)):
             nth.add((_number(name, found[1] or found[3] or found[4]) % 7, int(found[2] or LAST)))
         else:
-            values |= _values_of(name, _plain(name, part))
+            values |= _values_of(name, part)
     return Field(frozenset(values), frozenset(near), frozenset(nth), field.startswith("*"))
 
 
-def _values_of(name: str, parts: str) -> frozenset[int]:
+@lru_cache(maxsize=4096)
+def _values_of(name: str, part: str) -> frozenset[int]:
     from croniter import croniter  # noqa: PLC0415 - slow to import, and most processes parse no expression
 
     fields = ["*"] * 5
     at = max(FIELDS.index(name) - 1, 0)  # seconds are expanded like minutes
-    fields[at] = parts
+    fields[at] = _plain(name, part)
     expanded = croniter.expand(" ".join(fields))[0][at]
     low, high = _BOUNDS[name]
     values = range(low, high + 1) if expanded == ["*"] else map(int, expanded)

@@ -114,23 +114,6 @@ def advance(  # noqa: PLR0913 - the state of the job
     The new cursor is usually due after now. But if more ticks have to run than one claim may take, the cursor is the first of the
     remaining ticks, and it is due now. With `overlap="wait"`, a claim takes one.
     """
-    following = next_tick(schedule, cursor, cursor)
-    if not live and (left is None or left > 1) and following is not None and following > now:
-        # Nearly every claim finds one tick, on time. The policies have nothing to decide then, and would take five times as long.
-        grace, late = GRACE if schedule.grace is None else schedule.grace, now - cursor
-        if (
-            late.total_seconds() <= grace
-            or (late - jitter_of(schedule, job_id, cursor, following)).total_seconds() <= grace
-        ):
-            run = NewRun(cursor, catchup=False, missed=missed)
-            return Advance((run,), (), following, due_time(schedule, job_id, following, cursor), 0)
-    return by_policies(schedule, job_id, cursor, now, live=live, left=left, missed=missed)
-
-
-def by_policies(  # noqa: PLR0913 - the state of the job
-    schedule: Schedule, job_id: str, cursor: datetime, now: datetime, *, live: int, left: int | None, missed: int | None
-) -> Advance:
-    """`advance` for any state of a job."""
     backlog, following = _due(schedule, job_id, cursor, now)
     last = backlog.last()
     lateness = now - due_time(schedule, job_id, last, cursor)

@@ -167,8 +167,14 @@ def jitter_of(schedule: Schedule, job_id: str, tick: datetime, following: dateti
         bound = min(bound, (following - tick).total_seconds())
     if bound <= 0:
         return timedelta(0)
-    digest = hashlib.blake2b(f"{job_id}@{tick.isoformat()}".encode(), digest_size=8).digest()
-    return timedelta(microseconds=int.from_bytes(digest) * int(bound * 1e6) >> 64)
+    digest = hashlib.blake2b(f"{job_id}@{_text(tick, tick.tzinfo)}".encode(), digest_size=8).digest()
+    return timedelta(0, 0, int.from_bytes(digest) * int(bound * 1e6) >> 64)
+
+
+@lru_cache(maxsize=1024)
+def _text(tick: datetime, _zone: object) -> str:
+    """Formatting a time takes longer than hashing it. Equal times in different zones have different texts."""
+    return tick.isoformat()
 
 
 class Fire(NamedTuple):

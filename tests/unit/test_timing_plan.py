@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import cProfile
+import json
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -11,8 +12,10 @@ from typing import get_args
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from rota.sched.timing.plan import PER_CLAIM, advance, by_policies
+from rota.sched.model.planning import Due, TickPlan
+from rota.sched.timing.plan import PER_CLAIM, advance
 from rota.sched.timing.policies import MISFIRE, Overlap
+from rota.sched.timing.recompute import zone_mark
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import fires, first_tick, jitter_of, next_tick
 
@@ -131,8 +134,13 @@ def test_each_policy_runs_the_expected_ticks_after_an_outage(policy, ran, skippe
 def test_the_short_way_for_a_tick_on_time_gives_what_the_policies_give(base, policy, late, left, missed):
     schedule = Schedule(**base, **policy)
     cursor = first_tick(schedule, START)
-    state = (schedule, "job", cursor, cursor + timedelta(seconds=late))
-    assert advance(*state, live=0, left=left, missed=missed) == by_policies(*state, live=0, left=left, missed=missed)
+    short, by_policies = (TickPlan(cursor + timedelta(seconds=late)) for _ in range(2))
+    due = Due(
+        "job", cursor.isoformat(), json.dumps(schedule.to_json()), left, missed, zone_mark(schedule, cursor), None
+    )
+    short.add(due, live=0)
+    by_policies.take("job", advance(schedule, "job", cursor, short.now, live=0, left=left, missed=missed), schedule)
+    assert short == by_policies
 
 
 def test_the_docs_describe_each_misfire_policy():

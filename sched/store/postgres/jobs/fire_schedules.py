@@ -10,6 +10,7 @@ the lock, so that its snapshot includes the work of the previous lock holder.
 from __future__ import annotations
 
 import time
+from datetime import timedelta
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
@@ -129,10 +130,10 @@ skipped as (
   join rota.job j on {SAME_JOB}
 ),
 moved as (
-  update rota.job j set scheduled_for = x.next, next_run_at = x.due, runs_left = j.runs_left - x.runs, missed = x.missed,
-    zone_data = x.zone_data, held = false
-  from unnest(%(move_ids)s::uuid[], %(move_next)s::timestamptz[], %(move_due)s::timestamptz[], %(move_runs)s::int[],
-    %(move_missed)s::int[], %(move_zone_data)s::text[]) x(id, next, due, runs, missed, zone_data)
+  update rota.job j set scheduled_for = x.next, next_run_at = x.next + x.delay * interval '1 us', runs_left = j.runs_left - x.runs,
+    missed = x.missed, zone_data = x.zone_data, held = false
+  from unnest(%(move_ids)s::uuid[], %(move_next)s::timestamptz[], %(move_delays)s::bigint[], %(move_runs)s::int[],
+    %(move_missed)s::int[], %(move_zone_data)s::text[]) x(id, next, delay, runs, missed, zone_data)
   where {SAME_JOB}
 ),
 gone as (delete from rota.job where id = any(%(over_ids)s::uuid[]) returning id, name),
@@ -233,10 +234,12 @@ def _cancel_replaced(plan: TickPlan) -> Steps[int]:
 def _arrays(plan: TickPlan) -> dict[str, str]:
     """The parameters of ADVANCE, sorted by key so that concurrent claims lock rows in the same order."""
     params = {"over_ids": text_array(plan.over), "held_ids": text_array(plan.held)}
+    # With jitter, no two due times are equal, and a number is formatted much faster than a time.
+    moved = [(job_id, at, (due - at) // timedelta.resolution, *rest) for job_id, at, due, *rest in plan.moved]
     for names, rows in (
         ("fire_ids fire_at fire_catchup fire_missed fire_waits", plan.fired),
         ("skip_ids skip_at skip_reasons", plan.skipped),
-        ("move_ids move_next move_due move_runs move_missed move_zone_data", plan.moved),
+        ("move_ids move_next move_delays move_runs move_missed move_zone_data", moved),
         ("broken_ids broken_reasons", plan.broken),
     ):
         values = list(zip(*sorted(rows, key=itemgetter(0, 1)), strict=True))
