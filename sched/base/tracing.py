@@ -1,11 +1,13 @@
 """Continues traces of OpenTelemetry from the submit of a job to its last attempt.
 
-Rota does not import OpenTelemetry. If the program has, the trace of the submitting code travels with the job as a `traceparent` (W3C
-Trace Context), and each attempt is a span in it.
+Rota does not import OpenTelemetry. If the program has, the trace of the submitting code travels with the job as one text: its
+`traceparent` (W3C Trace Context), then a space and its `tracestate`, if it has one. Workers of 0.3.0 would refuse a further field of
+the policy. Each attempt is a span in that trace, with the attributes of OpenTelemetry's conventions for messaging.
 """
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -13,9 +15,13 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
 _PARENT = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
+_ENTRY = re.compile(r"[a-z0-9][a-z0-9_*/@-]{0,255}=[ -+\--<>-~]{1,256}")
+_MOST_ENTRIES, _LONG_ENTRY, _LONGEST_STATE = 32, 128, 512
+"""The limits that W3C Trace Context names for a `tracestate`."""
+_PROCESS = {"messaging.system": "rota", "messaging.operation.name": "process", "messaging.operation.type": "process"}
 
 
 def _api() -> Any:
@@ -24,12 +30,12 @@ def _api() -> Any:
 
 
 _followed: ContextVar[str | None] = ContextVar("followed", default=None)
-"""The `traceparent` of a message that is being processed."""
+"""The trace of a message that is being processed."""
 
 
 @contextmanager
 def following(parent: str | None) -> Iterator[None]:
-    """Makes `current` return the `traceparent` of a message."""
+    """Makes `current` return the trace of a message."""
     token = _followed.set(parent)
     try:
         yield
@@ -43,38 +49,86 @@ def on() -> bool:
 
 
 def current() -> str | None:
-    """Returns the caller's span as a `traceparent`. None if there is none."""
+    """Returns the trace of the caller's span. None if there is none."""
     if followed := _followed.get():
         return followed
     api = _api()
     span = api and api.get_current_span().get_span_context()
-    return f"00-{span.trace_id:032x}-{span.span_id:016x}-{span.trace_flags:02x}" if span and span.is_valid else None
+    if not (span and span.is_valid):
+        return None
+    parent = f"00-{span.trace_id:032x}-{span.span_id:016x}-{span.trace_flags:02x}"
+    return _joined(parent, span.trace_state.to_header()) if span.trace_state else parent
 
 
-def checked(parent: object) -> str | None:
-    """Returns a `traceparent` from outside. None if it is invalid."""
-    return parent if isinstance(parent, str) and _PARENT.fullmatch(parent) else None
+def checked(trace: object) -> str | None:
+    """Returns a trace that was stored. None if it is invalid."""
+    if not isinstance(trace, str):
+        return None
+    parent, _, state = trace.partition(" ")
+    return _joined(parent, state)
+
+
+def from_headers(headers: Mapping[str, object]) -> str | None:
+    """Returns the trace of a message. None if it has no valid one."""
+    return _joined(headers.get("traceparent"), headers.get("tracestate"))
+
+
+def to_headers(trace: str) -> dict[str, str]:
+    """Returns the headers that pass on a trace."""
+    return dict(zip(("traceparent", "tracestate"), trace.split(" ", 1), strict=False))
+
+
+def _joined(parent: object, state: object) -> str | None:
+    """Leaves out invalid entries of the state. If it is too long, long entries go first, and then the last ones."""
+    if not (isinstance(parent, str) and _PARENT.fullmatch(parent)):
+        return None
+    if not (state and isinstance(state, str)):
+        return parent
+    entries = [entry for each in state.split(",") if _ENTRY.fullmatch(entry := each.strip(" \t"))][:_MOST_ENTRIES]
+    while len(state := ",".join(entries)) > _LONGEST_STATE:
+        entries.remove(next((each for each in reversed(entries) if len(each) > _LONG_ENTRY), entries[-1]))
+    return f"{parent} {state}" if state else parent
 
 
 def span(
-    name: str, parent: str | None, attributes: dict[str, Any], signals: tuple[type[Exception], ...] = ()
+    handler: str, queue: str, trace: str | None, attributes: dict[str, Any], signals: tuple[type[Exception], ...] = ()
 ) -> AbstractContextManager[object]:
-    """Returns a context that records a span. Does nothing if the program does not use OpenTelemetry.
+    """Returns a context that records the span of an attempt. Does nothing if the program does not use OpenTelemetry.
 
     signals: exceptions that are no errors. The span names them in its attribute `rota.signal`.
     """
     api = _api()
     if api is None:
         return nullcontext()
-    context = None
-    if found := _PARENT.fullmatch(parent or ""):
-        trace, above, flags = (int(part, 16) for part in found.groups())
-        remote = api.SpanContext(trace, above, is_remote=True, trace_flags=api.TraceFlags(flags))
-        context = api.set_span_in_context(api.NonRecordingSpan(remote))
+    context, links = None, []
+    parent, _, state = (trace or "").partition(" ")
+    if found := _PARENT.fullmatch(parent):
+        trace_id, above, flags = (int(part, 16) for part in found.groups())
+        vendors = api.TraceState.from_header([state] if state else [])
+        remote = api.SpanContext(
+            trace_id, above, is_remote=True, trace_flags=api.TraceFlags(flags), trace_state=vendors
+        )
+        context, links = api.set_span_in_context(api.NonRecordingSpan(remote)), [api.Link(remote)]
     started: AbstractContextManager[object] = api.get_tracer("rota").start_as_current_span(
-        name, context=context, kind=api.SpanKind.CONSUMER, attributes=attributes
+        f"process {queue}" if _opted_in() else handler,
+        context=context,
+        kind=api.SpanKind.CONSUMER,
+        attributes={
+            **_PROCESS,
+            "messaging.destination.name": queue,
+            "rota.handler": handler,
+            "rota.queue": queue,
+            **attributes,
+        },
+        links=links,
     )
     return _without_errors_for(signals, started)
+
+
+def _opted_in() -> bool:
+    """Whether spans have the names of the conventions. These ask an instrumentation to keep its names until the user says so."""
+    wishes = os.environ.get("OTEL_SEMCONV_STABILITY_OPT_IN", "").split(",")
+    return any(each.strip() in {"messaging", "messaging/dup"} for each in wishes)
 
 
 @contextmanager
@@ -85,6 +139,10 @@ def _without_errors_for(signals: tuple[type[Exception], ...], started: AbstractC
         except signals as error:
             signal = error
             recording.set_attribute("rota.signal", next(each.__name__ for each in signals if isinstance(error, each)))
+        except Exception as error:
+            kind = type(error)
+            recording.set_attribute("error.type", f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
+            raise
         else:
             return
     raise signal  # outside of the span, which would record it as an error

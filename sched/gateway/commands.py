@@ -16,7 +16,7 @@ from rota.sched.base.arguments import check_text
 from rota.sched.base.durations import instant
 from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.base.ids import new_job_id
-from rota.sched.base.tracing import checked, following
+from rota.sched.base.tracing import following, from_headers
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
 from rota.sched.broker.parked import USER_HEADER, sender
 from rota.sched.broker.topology import OWN
@@ -153,7 +153,7 @@ def _read_submit(body: dict[str, Any], delivery: Delivery, user: str) -> SubmitC
         submission.key = delivery.properties.message_id
         if not submission.key:
             raise UsageError("no idempotency key: set the message_id property, or key in the body")
-    trace = checked((delivery.properties.headers or {}).get("traceparent"))
+    trace = from_headers(delivery.properties.headers or {})
     return SubmitCommand(submission, _scope(delivery, user), user, trace, job_id)
 
 

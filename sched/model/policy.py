@@ -103,7 +103,7 @@ class Policy:
     timeout: the time limit of each attempt, in seconds.
     expires: the time after a run's due time within which each attempt has to start, in seconds.
     expect: the time within which a schedule has to succeed again, in seconds (`rota.sched.model.expect`).
-    trace: the `traceparent` of the submitting code (`rota.sched.base.tracing`).
+    trace: the `traceparent` and `tracestate` of the submitting code (`rota.sched.base.tracing`).
     app: the app whose code declares the schedule (`rota.sched.client.apply`).
     after: the job that had this one's key and was running. No run begins before it has ended (`rota.sched.store.common.on_conflict`).
     meta: context from the submitting code, such as a request id (`rota.sched.model.inheritance`).

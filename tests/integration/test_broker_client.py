@@ -190,8 +190,9 @@ async def test_invalid_requests_need_no_connection(monkeypatch):
             client.events(*types, **options)
 
 
-async def test_the_job_continues_the_trace(store_url, broker_url, user):
-    parent = f"00-{'a' * 32}-{'b' * 16}-01"
+@pytest.mark.parametrize("state", ["", " ot=th:c,shop=eu"])
+async def test_the_job_continues_the_trace(store_url, broker_url, user, state):
+    parent = f"00-{'a' * 32}-{'b' * 16}-01{state}"
     async with scheduler(store_url, broker_url), client_of(user()) as client:
         with following(parent):
             await client.submit(CALL)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
-from opentelemetry import trace
+from opentelemetry import propagate, trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from rota import App, Cancel, Retry, Snooze, after, every
+from rota import App, Cancel, Context, DeadRun, Retry, Snooze, after, every
 from rota.sched.base import tracing
 from rota.sched.model import request
 from rota.sched.model.job import Call
@@ -85,3 +87,95 @@ def test_a_signal_of_a_handler_is_no_error_in_its_span(signal):
         assert not any(run["outcome"] == "succeeded" for job in jobs for run in sandbox.client.get(job.id).history)
     found = [(each.status.is_ok, each.events, each.attributes["rota.signal"]) for each in EXPORTER.get_finished_spans()]
     assert found == [(True, (), type(signal).__name__)] * 2
+
+
+PARENT, STATE = f"00-{'5a' * 16}-{'7b' * 8}-01", "ot=th:c,shop=e u"
+
+
+def test_the_state_of_a_trace_reaches_retries_children_reactions_and_redrives():
+    app, seen = App("traced"), []
+
+    def note(name):
+        context = trace.get_current_span().get_span_context()
+        seen.append((name, f"{context.trace_id:032x}", context.trace_state.to_header()))
+
+    @app.handler
+    def child() -> None:
+        note("child")
+
+    @app.handler
+    def parent(ctx: Context) -> None:
+        ctx.submit(child.call())
+
+    @app.handler
+    def mourns(dead: DeadRun) -> None:
+        note("mourns")
+
+    @app.handler(retry=Retry(attempts=2, base=1), on_dead=mourns)
+    def fails() -> None:
+        note("fails")
+        raise ValueError("no")
+
+    incoming = propagate.extract({"traceparent": PARENT, "tracestate": STATE})
+    with Sandbox(app) as sandbox:
+        with trace.get_tracer("test").start_as_current_span("web request", context=incoming):
+            _, job = sandbox.client.submit_many([parent.call(), fails.call()])
+        sandbox.advance("1m")
+        sandbox.client.redrive(job.id)
+        sandbox.advance("1m")
+    assert Counter(name for name, *_ in seen) == {"child": 1, "fails": 4, "mourns": 2}
+    assert {tuple(rest) for _, *rest in seen} == {("5a" * 16, STATE)}
+
+
+@pytest.mark.parametrize(
+    ("given", "kept"),
+    [
+        (STATE, STATE),
+        (" a=1 ,\t,b@c=2", "a=1,b@c=2"),
+        ("a=\0,b=Ł,C=1,d,e=1", "e=1"),
+        (7, None),
+        (f"a={'x' * 250},b={'x' * 250},c={'x' * 100}", f"a={'x' * 250},c={'x' * 100}"),
+        (",".join(f"k{n}=1" for n in range(40)), ",".join(f"k{n}=1" for n in range(32))),
+    ],
+    ids=["plain", "spaces", "invalid", "no text", "long", "many"],
+)
+def test_the_tracestate_of_a_message_keeps_its_valid_entries(given, kept):
+    found = tracing.from_headers({"traceparent": PARENT, "tracestate": given})
+    assert tracing.to_headers(tracing.checked(found)) == {"traceparent": PARENT} | (
+        {"tracestate": kept} if kept else {}
+    )
+    assert tracing.from_headers({"tracestate": given}) is None
+
+
+@pytest.mark.parametrize(("wish", "name"), [("http", "fails"), ("http, messaging", "process traced")])
+def test_a_span_follows_the_conventions_for_messaging(monkeypatch, wish, name):
+    monkeypatch.setenv("OTEL_SEMCONV_STABILITY_OPT_IN", wish)
+    app = App("traced")
+
+    @app.handler(retry=Retry(attempts=1))
+    def fails() -> None:
+        raise ValueError("no")
+
+    EXPORTER.clear()
+    with Sandbox(app) as sandbox:
+        with tracing.following(PARENT):
+            sandbox.client.submit(fails.call())
+        sandbox.advance("1m")
+    (span,) = EXPORTER.get_finished_spans()
+    assert (span.name, span.kind, [link.context for link in span.links]) == (
+        name,
+        trace.SpanKind.CONSUMER,
+        [span.parent],
+    )
+    assert dict(span.attributes) == {
+        "messaging.system": "rota",
+        "messaging.operation.name": "process",
+        "messaging.operation.type": "process",
+        "messaging.destination.name": "traced",
+        "messaging.message.id": span.attributes["rota.run"],
+        "error.type": "ValueError",
+        "rota.run": span.attributes["rota.run"],
+        "rota.handler": "fails",
+        "rota.queue": "traced",
+        "rota.attempt": 1,
+    }

@@ -159,5 +159,5 @@ def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:
 
 
 def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:
-    names = {"rota.run": ctx.idempotency_key, "rota.attempt": ctx.attempt, "rota.queue": attempt.delivered.queue}
-    return tracing.span(ctx.handler, attempt.policy.trace, names, (Snooze, Cancel))
+    names = {"rota.run": ctx.idempotency_key, "rota.attempt": ctx.attempt, "messaging.message.id": ctx.idempotency_key}
+    return tracing.span(ctx.handler, attempt.delivered.queue, attempt.policy.trace, names, (Snooze, Cancel))

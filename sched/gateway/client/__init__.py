@@ -9,6 +9,7 @@ from weakref import WeakSet
 
 from rota.sched.base.arguments import check_text
 from rota.sched.base.errors import Refused, RotaError, Unreachable, UsageError
+from rota.sched.base.tracing import to_headers
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq.namespace import Namespace
@@ -192,7 +193,7 @@ class BrokerClient:
             request.encoded,
             request.id,
             type=request.kind,
-            headers={"traceparent": request.trace} if request.trace else None,
+            headers=to_headers(request.trace) if request.trace else None,
             user_id=self._address.user,
             app_id=self._app_id,
         )
