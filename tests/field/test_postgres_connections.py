@@ -22,7 +22,7 @@ def test_pgc_01_everything_works_behind_a_pooler_in_transaction_mode(
 ):
     """All clients share five sessions, which the pooler lends for one transaction at a time. One scheduler is killed.
 
-    Without `connection.prepare_threshold = None` in `pooled` (sched/store/postgres/connections/session.py), prepared statements are unknown.
+    Without `connection.prepare_threshold = None` in `examine` (sched/store/postgres/connections/hosts.py), prepared statements are unknown.
     """
     pooler = make_pgbouncer(store=empty_store_url)
     open_store(pooler.url).migrate()

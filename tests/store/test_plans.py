@@ -54,7 +54,7 @@ class Plan:
     def __init__(self, house: Any, txn: Transaction[Any], sql: str | None = None) -> None:
         assert txn.pinned, f"{txn.name} is a hot statement"
         connection, steps = house.link.connection(), txn.steps()
-        connection.execute(Session(connection, connection.info.backend_pid).begin(txn), prepare=False)
+        connection.execute(Session(connection).begin(txn), prepare=False)
         query = next(steps)
         while sql not in {None, query.sql}:
             query = steps.send(connection.execute(query.sql, query.params).fetchall())

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from psycopg import errors
-from rota.sched.store.postgres.connections.session import BACKEND, pooled
 from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection
-from rota.sched.store.transaction import run_awaited, run_now
+from rota.sched.store.transaction import Work, run_awaited, run_now
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
 if TYPE_CHECKING:
@@ -48,28 +46,25 @@ def _pool(size: int) -> dict[str, Any]:
 
 
 def _equip(made: sa.Engine, hosts: Hosts, purpose: str) -> None:
+    def examined(kind: type[Connection | AsyncConnection], adapters: Any) -> Work[Any]:
+        connection = yield from hosts.connect(kind, purpose, context=adapters)
+        try:
+            yield from hosts.examine(connection)
+        except BaseException:
+            connection.pgconn.finish()
+            raise
+        return connection
+
     def connect(dialect: Any, _record: object, _args: object, options: dict[str, Any]) -> Any:
         adapters = options.get("context")
         if not dialect.is_async:
-            return run_now(hosts.connect(Connection, purpose, context=adapters))
-        return dialect.connect(
-            async_creator_fn=lambda: run_awaited(hosts.connect(AsyncConnection, purpose, context=adapters))
-        )
+            return run_now(examined(Connection, adapters))
+        return dialect.connect(async_creator_fn=lambda: run_awaited(examined(AsyncConnection, adapters)))
 
     sa.event.listen(made, "do_connect", connect)
-    sa.event.listen(made, "connect", _check_for_pooler)
     sa.event.listen(made, "handle_error", _discard_read_only)
     if hosts.several:
         sa.event.listen(made, "checkout", _discard_left)
-
-
-def _check_for_pooler(connection: Any, _record: object) -> None:
-    """Turns prepared statements off for a new connection if it goes through a pooler."""
-    with closing(connection.cursor()) as cursor:
-        cursor.execute(BACKEND)
-        ((backend,),) = cursor.fetchall()
-    connection.rollback()
-    pooled(getattr(connection, "driver_connection", connection), backend)
 
 
 def _discard_read_only(context: sa.ExceptionContext) -> None:

@@ -84,8 +84,9 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
         driver.cursor_factory = _AsyncCursor if is_async(connection) else _Cursor
         begin = partial(_send, connection, driver, b"begin")
         try:
-            if driver.prepare_threshold is None:  # see `session.pooled`
-                connection.info.setdefault(_RESET, _restoring(driver))
+            if driver.proxied and _RESET not in connection.info:
+                connection.info[_RESET] = _restoring(driver)
+            if driver.prepare_threshold is None:  # see `Hosts.examine`
                 begin = partial(_send, connection, driver, f"begin; {driver.local_role()}".encode())
                 headroom.enter(connection, begin, partial(_send, connection, driver, b"rollback"))
             else:
@@ -110,7 +111,9 @@ def _end(connection: sa.Connection, driver: Any, how: bytes) -> None:
     driver.sealed, driver.committing, clean = False, how == b"commit", False
     info = {} if connection.closed or connection.invalidated else connection.info
     try:
-        again = info.get(_RESET) or (driver.role and f"; set role {driver.role}").encode()
+        again = info.get(_RESET, b"")
+        if driver.role and driver.prepare_threshold is not None:
+            again += f"; set role {driver.role}".encode()
         results = _send(connection, driver, how + b"; " + _RESET + again)
         left = any(result.status == ExecStatus.FATAL_ERROR or result.ntuples for result in results)
         clean = not (left or driver._num_transactions)  # noqa: SLF001 - as above

@@ -23,6 +23,7 @@ from urllib.parse import unquote
 import psycopg
 from psycopg import errors, pq, sql
 from psycopg.conninfo import conninfo_to_dict
+from rota.sched.store.postgres.connections.own_session import keeps_its_session, process_of
 from rota.sched.store.postgres.connections.waits import Connection
 from rota.sched.store.transaction import Work, run_now
 
@@ -37,6 +38,10 @@ NEXT_HOST_SECONDS = 3
 """The default `connect_timeout` for each of several hosts."""
 SURVEY_SECONDS = 0.5
 """The shortest pause between two surveys."""
+TRIAL_SECONDS = 3.0
+"""The time in which a connection through a proxy has to prove that its session is its own."""
+POOLED_SECONDS = 60.0
+"""After a failed trial, further connections to the host count as pooled for this long."""
 _DEAD_PEERS = {"keepalives_idle": 10, "keepalives_interval": 5, "keepalives_count": 3, "tcp_user_timeout": 30_000}
 _PLACE = ("host", "hostaddr", "port")
 _TIMELINE = "select ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint"
@@ -64,6 +69,7 @@ class Hosts:
         """For each host, the start of the last survey that has found a better one."""
         self._surveyor: threading.Thread | None = None
         self._surveyed = -math.inf
+        self._pooled_until = [-math.inf] * len(self.places)
 
     def connect(
         self, kind: type[Connection | AsyncConnection], purpose: str, deadline: float = math.inf, **options: Any
@@ -93,6 +99,36 @@ class Hosts:
         reasons = ", ".join(f"{self._name(host)} ({_reason(error)})" for host, error in sorted(failures.items()))
         raise (errors.ConnectionTimeout if late else psycopg.OperationalError)(f"no host can be used: {reasons}")
 
+    def examine(self, connection: Any) -> Work[None]:
+        """Turns prepared statements off if a new connection may share its session. That marks it as pooled.
+
+        Each connection through a proxy has to prove that it does not, because a pooler may take the proxy's place at any time.
+        """
+        process = yield from process_of(connection)
+        if process == connection.info.backend_pid:
+            return
+        connection.proxied = True
+        if time.monotonic() >= self._pooled_until[connection.host]:
+            if (yield from self._try_session(connection, process)):
+                if connection.role:
+                    yield from process_of(connection, f"set role {connection.role}")
+                return
+            self._pooled_until[connection.host] = time.monotonic() + POOLED_SECONDS
+        connection.prepare_threshold = None
+
+    def _try_session(self, connection: Any, process: int) -> Work[bool]:
+        now = time.monotonic()
+        deadline = now + min(TRIAL_SECONDS, (connection.deadline - now) / 2)
+        try:
+            other = yield from self._dial(type(connection), connection.host, "trial", deadline, role=False)
+        except psycopg.OperationalError:
+            return False
+        try:
+            other.deadline = deadline
+            return (yield from keeps_its_session(connection, process, other))
+        finally:
+            other.pgconn.finish()
+
     def suspect(self) -> None:
         """Starts a survey, unless one is under way or has just ended. Does not wait for it."""
         if not self._follows or time.monotonic() < self._surveyed + SURVEY_SECONDS:
@@ -108,13 +144,21 @@ class Hosts:
             self._survey()
 
     def _dial(
-        self, kind: type[Connection | AsyncConnection], host: int, purpose: str, deadline: float, **options: Any
+        self,
+        kind: type[Connection | AsyncConnection],
+        host: int,
+        purpose: str,
+        deadline: float,
+        *,
+        role: bool = True,
+        **options: Any,
     ) -> Work[Any]:
         seconds = int(max(1, min(self._seconds, deadline - time.monotonic())))
         own: dict[str, Any] = {"application_name": f"rota {purpose}", "connect_timeout": seconds}
         merged: dict[str, Any] = self._options | self.places[host] | own | options
         connection = yield kind.connect(**merged)
-        if self._role is not None:
+        connection.host = host
+        if role and self._role is not None:
             connection.role = sql.Literal(self._role).as_string(connection)
             (result,) = yield connection.wait(connection.ask(connection.session_role().encode()))
             if result.error_message:

@@ -26,7 +26,7 @@ from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotFound, NotMigrated, RotaError, StoreFault, Unreachable, UsageError
 from rota.sched.store.postgres.connections.loaders import own_adapters
-from rota.sched.store.postgres.connections.session import BACKEND, Session
+from rota.sched.store.postgres.connections.session import Session
 from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, SilenceError
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
@@ -127,7 +127,7 @@ class _Link:
 
     @property
     def pooled(self) -> bool:
-        """Whether the connection in use goes through a pooler."""
+        """Whether the connection in use may share its session with other clients of a pooler."""
         return self._kept and self._session.pooled
 
     @property
@@ -214,8 +214,8 @@ class _Link:
             try:
                 self._connection = yield from self._hosts.connect(self._kind, self._purpose, deadline, autocommit=True)
                 self._connection.deadline = min(deadline, time.monotonic() + self._seconds)
-                cursor = yield self._connection.execute(BACKEND, prepare=False)
-                self._session = Session(self._connection, (yield cursor.fetchall())[0][0])
+                yield from self._hosts.examine(self._connection)
+                self._session = Session(self._connection)
                 self._cursor, self._incoming = self._connection.cursor(), _Selector()
                 self._incoming.register(self._connection.fileno(), selectors.EVENT_READ)
                 if (setup := self._session.setup()) is not None:
@@ -223,6 +223,9 @@ class _Link:
             except (psycopg.Error, OSError) as error:
                 yield from self._drop()
                 raise translate(error) from error
+            except BaseException:  # cancelled or interrupted: nobody knows yet whether its session is shared
+                yield from self._drop()
+                raise
         self._connection.deadline, self._connection.committing = deadline, False
         return self._connection
 

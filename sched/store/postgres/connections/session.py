@@ -46,15 +46,14 @@ _SINCE_17 = {"transaction_timeout": "0"}
 _ISOLATION = "read committed"
 # With fresh statistics of a nearly empty table, the planner has chosen to scan the whole table.
 _CHOICES = ("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bitmapscan")
-BACKEND = "select pg_backend_pid()"
 
 
 class Session:
-    """The settings of one connection. `backend` is the result of BACKEND on it."""
+    """The settings of one connection. `Hosts.examine` has seen it."""
 
-    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], backend: int) -> None:
+    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
         tolerate(connection)
-        self.pooled = pooled(connection, backend)
+        self.pooled = connection.prepare_threshold is None
         self._settings = {**_SETTINGS, **(_SINCE_17 if connection.info.server_version >= 170000 else {})}
         self._chosen = _choices(pinned=False, generic=False)
         self._role = getattr(connection, "local_role", str)()
@@ -87,18 +86,6 @@ class Session:
     def _changes(self, txn: Transaction[Any]) -> dict[str, str]:
         wanted = _choices(pinned=txn.pinned, generic=txn.generic and not self.pooled)
         return {} if wanted is self._chosen else dict(wanted.items() - self._chosen.items())
-
-
-def pooled(connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], backend: int) -> bool:
-    """Whether the connection goes through a pooler. BACKEND then returns another process than the driver saw at the start.
-
-    In transaction mode each transaction may run in another session, where prepared statements are missing or different. So this
-    also turns prepared statements off for the connection.
-    """
-    if backend == connection.info.backend_pid:
-        return False
-    connection.prepare_threshold = None
-    return True
 
 
 @cache

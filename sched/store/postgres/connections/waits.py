@@ -46,6 +46,10 @@ class _Waiting(psycopg.BaseConnection[Any]):
     """Whether the statement under way may commit. An interrupt then closes the connection, where the driver would cancel."""
     role = ""
     """The role that the URL's options name, as a literal of SQL."""
+    host = 0
+    """The number of its host in the URL."""
+    proxied = False
+    """Whether the id of the server's process is not the one that the driver saw (`own_session.py`)."""
     sealed = False
     """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
     is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
@@ -69,7 +73,7 @@ class _Waiting(psycopg.BaseConnection[Any]):
         return self.is_left is not None and not self.closed and self.is_left(self)
 
     def session_role(self) -> str:
-        """The statement that gives the session its role, unless a pooler shares the session with others."""
+        """The statement that gives the session its role if the connection is direct. Others may share their session."""
         direct = f"pg_backend_pid() = {self.info.backend_pid}"
         return self.role and f"select set_config('role', {self.role}, false) where {direct}"
 
@@ -131,6 +135,15 @@ class _Waiting(psycopg.BaseConnection[Any]):
             if results and results[-1].status == ExecStatus.FATAL_ERROR:  # it says why the server has closed
                 return results
             raise
+
+    def notified(self, channel: str) -> Generator[Any, Any, None]:
+        """Sends nothing, and ends when a channel has a notification. For `wait`."""
+        while True:
+            while note := self.pgconn.notifies():
+                if note.relname == channel.encode():
+                    return
+            if (yield waiting.Wait.R):
+                self.pgconn.consume_input()
 
     def _has_to(self, method: str) -> bool:
         """Whether there is a transaction to end. SQLAlchemy ends each one again after its seal has."""
