@@ -24,15 +24,17 @@ x-member: &member
     rabbitmq: {condition: service_healthy}
     grants: {condition: service_completed_successfully}
   healthcheck:
-    # Fails if the process needs a restart. It succeeds while Postgres or RabbitMQ is away.
+    # Fails if the process needs a restart. It succeeds while Postgres or RabbitMQ is away, and without ROTA_METRICS.
     test: >-
-      python -c "from http.client import HTTPConnection;
-      member = HTTPConnection('127.0.0.1', 9464); member.request('GET', '/live');
+      python -c "import os; from http.client import HTTPConnection;
+      host, _, port = (os.environ.get('ROTA_METRICS') or exit()).rpartition(':');
+      host = {'': '127.0.0.1', '0.0.0.0': '127.0.0.1', '::': '::1'}.get(host.strip('[]'), host.strip('[]'));
+      member = HTTPConnection(host, int(port)); member.request('GET', '/live');
       exit(member.getresponse().status != 200)"
     interval: 10s
     timeout: 10s
     retries: 6
-    start_period: 30s
+    start_period: 10m  # a worker answers only after it has imported its app
 
 services:
   postgres:
@@ -42,9 +44,12 @@ services:
       POSTGRES_PASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
       POSTGRES_DB: rota
       TZ: UTC
+      # The image's own folder differs between 17 and 18. With this one, a server finds the data of any version, and refuses
+      # those of another instead of starting empty.
+      PGDATA: /pgdata
     command: ["postgres", "-c", "max_connections=200"]
     ports: ["127.0.0.1:${ROTA_POSTGRES_PORT:-0}:5432"]
-    volumes: ["postgres:/var/lib/postgresql/data"]
+    volumes: ["postgres:/pgdata"]
     shm_size: 256mb
     stop_grace_period: 60s
     healthcheck:

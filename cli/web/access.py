@@ -85,7 +85,7 @@ HEADERS = {
     "Cache-Control": "no-store",
 }
 OPEN = ("/live", "/ready")
-"""Supervisors read these paths without a password."""
+"""Supervisors read these paths without a password, and under any name, such as the address of a pod."""
 SLOWLY = 1.0
 """The answer to a wrong password takes this long, in seconds."""
 
@@ -231,10 +231,10 @@ class Guard:
         await (refusal or self._app)(scope, receive, guarded)
 
     def _refuse(self, request: HTTPConnection, method: str, user: User | None) -> PlainTextResponse | None:
-        if foreign := self._access.foreign(request):
-            return _no(403, f"open the console as localhost, not as {foreign}, or add this name to ROTA_WEB_NAMES")
         if own_path(request.scope) in OPEN:
             return None
+        if foreign := self._access.foreign(request):
+            return _no(403, f"open the console as localhost, not as {foreign}, or add this name to ROTA_WEB_NAMES")
         if user is None:
             return self._unknown()
         if method in {"GET", "HEAD"}:

@@ -1,7 +1,8 @@
 # Schedulers, workers and the console. docs/guides/deploying.md describes the image.
 #
 # /live fails only if a process hangs. While Postgres or RabbitMQ is away, /ready fails and the process reconnects by itself.
-# So never use /ready as a liveness probe.
+# So never use /ready as a liveness probe. A process answers only after its imports, for which the startup probe allows ten minutes.
+# If your pods have IPv6 addresses, replace 0.0.0.0 with [::].
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -25,6 +26,7 @@ spec:
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           env: [{name: ROTA_METRICS, value: "0.0.0.0:9464"}]
           ports: [{name: metrics, containerPort: 9464}]
+          startupProbe: {httpGet: {path: /live, port: metrics}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /live, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           resources: {requests: {cpu: 250m, memory: 128Mi}, limits: {memory: 256Mi}}
@@ -51,6 +53,7 @@ spec:
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           env: [{name: ROTA_METRICS, value: "0.0.0.0:9464"}]
           ports: [{name: metrics, containerPort: 9464}]
+          startupProbe: {httpGet: {path: /live, port: metrics}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /live, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           # A worker needs 128 MiB, plus the memory of your handlers. If they leak, set ROTA_MAX_MEMORY to about a third of
@@ -76,6 +79,7 @@ spec:
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           env: [{name: ROTA_WEB, value: "0.0.0.0:7682"}]
           ports: [{name: http, containerPort: 7682}]
+          startupProbe: {httpGet: {path: /live, port: http}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /live, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /ready, port: http}, periodSeconds: 10, timeoutSeconds: 10}
           resources: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 512Mi}}

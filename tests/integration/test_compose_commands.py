@@ -69,8 +69,6 @@ def healthy(env: dict[str, str]) -> bool:
     """Runs the health check of the containers against the first member with this environment."""
     text = (COMPOSE / "compose.yaml").read_text(encoding="utf-8")
     check = " ".join(re.search(r"test: >-\n((?: {6}.*\n)+)", text)[1].split())
-    assert "9464" in check
-    check = check.replace("9464", env["ROTA_METRICS"].rpartition(":")[2])
     return subprocess.run(check, shell=True, env=env, capture_output=True, check=False).returncode == 0
 
 
@@ -96,10 +94,12 @@ def test_members_become_healthy_and_exit_cleanly_when_they_are_terminated(
     subprocess.run(commands()["migrate"], env=env, cwd=DEMO, check=True, capture_output=True)
     grant_rights(empty_store_url)
     assert not healthy(env)
+    assert healthy(env | {"ROTA_METRICS": ""})
     names = [name for name in commands() if name != "migrate"]
     with running(names, env, tmp_path) as members:
         assert process.wait_until(lambda: live_members(env) == len(names), BOUND, every=0.5)
         assert healthy(env)
+        assert healthy(env | {"ROTA_METRICS": env["ROTA_METRICS"].removeprefix("127.0.0.1")})
         for member in members.values():
             member.send_signal(signal.SIGTERM)
         assert {name: member.wait(BOUND) for name, member in members.items()} == dict.fromkeys(names, 0)

@@ -294,6 +294,7 @@ def test_readers_strangers_and_other_sites_change_nothing(fleet, browser):
     proxy = {"ROTA_WEB_USER_HEADER": "X-User", "ROTA_WEB_OPERATORS": "ann"}
     with console_of(fleet, **proxy) as console:
         assert console.send("/do", form, X_User="ann", Host="evil.example")[0] == 403
+        assert [console.send(path, Host="192.0.2.17:7682")[0] for path in ("/live", "/ready", "/")] == [200, 200, 403]
         assert console.send("/")[0] == 401
         assert console.send("/do", form, X_User="bob") == (403, "Bob may only read.\n")
         assert console.send("/do", form, X_User="ann")[0] == 303

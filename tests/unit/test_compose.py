@@ -73,3 +73,11 @@ def test_no_url_contains_a_variable_because_compose_cannot_escape_it():
 def test_the_members_get_the_documented_rights():
     assert f"```sql{rights.GRANTS}```" in trust.PAGE
     assert trust.permissions("members") == rights.PERMISSIONS
+
+
+def test_the_root_of_the_volume_is_the_data_folder_of_every_version_of_postgres():
+    """Existing volumes have their data there. Below /var/lib/postgresql, the images of 17 and 18 have different mounts and links."""
+    text = FILE.read_text(encoding="utf-8")
+    (folder,) = re.findall(r'volumes: \["postgres:(.*)"\]', text)
+    assert re.findall(r"PGDATA: (.*)", text) == [folder]
+    assert not folder.startswith("/var/lib/postgresql")

@@ -87,3 +87,9 @@ def test_the_home_of_the_members_is_not_hidden_from_them():
     (state,) = re.findall(r"^StateDirectory=(.+)$", unit, re.MULTILINE)
     assert f"\nEnvironment=HOME=/var/lib/{state}\n" in unit
     assert f"useradd --system --home-dir /var/lib/{state} " in (FILES.parent / "docs/guides/deploying.md").read_text()
+
+
+def test_each_liveness_probe_waits_for_the_import_of_a_large_app():
+    text = (FILES / "kubernetes" / "rota.yaml").read_text()
+    probes = re.findall(r"startupProbe: .*/live.*periodSeconds: (\d+).*failureThreshold: (\d+)", text)
+    assert [int(period) * int(times) for period, times in probes] == [600] * text.count("livenessProbe:")
