@@ -1,5 +1,14 @@
-"""Makes `python -m rota.cli` run the command line."""
+"""The start of the console script `rota`, and of `python -m rota.cli`."""
 
-from rota.cli.main import main
+from rota.sched.member.process_one import step_aside
 
-main()
+
+def main() -> None:
+    step_aside()
+    from rota.cli import main as command_line  # noqa: PLC0415 - process 1 would miss signals during this import
+
+    command_line.main()
+
+
+if __name__ == "__main__":
+    main()

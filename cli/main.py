@@ -1,4 +1,4 @@
-"""The console script `rota`. Commands import drivers and other large modules only when they run, which keeps `rota --help` fast."""
+"""The command `rota`. Commands import drivers and other large modules only when they run, which keeps `rota --help` fast."""
 
 from __future__ import annotations
 

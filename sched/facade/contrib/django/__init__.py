@@ -6,6 +6,13 @@
 The keys of `ROTA` are those of the environment variables `ROTA_*`, and `DATABASE` and `MODULES`.
 """
 
+import sys
+
+from rota.sched.member.process_one import step_aside
+
+if sys.argv[1:2] == ["rota"]:  # Django loads the command only after all models, which can take long
+    step_aside()
+
 from rota.contrib.django.config import setting
 from rota.contrib.django.handler_transaction import atomic
 from rota.contrib.django.submitting import submit, task_options
