@@ -15,12 +15,14 @@ succeeded although its answer was lost, and this message may be the only one tha
 state of such a run, and `_explain` decides about the message.
 
 Ends with the writes of `ctx.write` take another way to the store (`write_lanes.py`).
-`slots.py` decides how many runs may begin, `messages.py` settles their messages, and `breaker_reports.py` reports the faults of services.
+`slots.py` decides how many runs may begin, `suspects.py` keeps those apart that may kill their worker, `messages.py` settles their
+messages, and `breaker_reports.py` reports the faults of services.
 """
 
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import logging
 import time
@@ -47,7 +49,9 @@ from rota.workers.attempts.slots import BATCH, Slots
 from rota.workers.breaker_reports import BreakerReports
 from rota.workers.commits.write_lanes import WriteLanes
 from rota.workers.inbox.messages import FairQueue, Messages, WeightedQueue
+from rota.workers.processes.locks import Locks
 from rota.workers.running import failure_log
+from rota.workers.suspects import LOOK_SECONDS, Suspects
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -92,6 +96,7 @@ class Pipeline:
     """The weight of each queue. Empty if the queues simply take turns."""
     pick: Callable[[Handler[..., Any], str], Handler[..., Any]] = lambda handler, _: handler
     """Chooses by the queue among the handlers of the same name that several apps have."""
+    locks: Locks = field(default_factory=Locks)
 
     def __post_init__(self) -> None:
         self.executor = self.execute(self._judge)
@@ -108,6 +113,8 @@ class Pipeline:
         """The inbox, if the queues have weights."""
         self._inbox = FairQueue() if self.weighted is None else self.weighted
         self.messages = Messages(self.consumer, self.publisher, self.stats, self._inbox)
+        self._suspects = Suspects(self.slots, self.messages, self.locks)
+        self._knows_suspects = "suspects" in inspect.signature(self.store.begin).parameters
         self._breakers = BreakerReports(self.member)
         self.writes = WriteLanes(self.pools, self._written, self._write_failed)
         self._beginning = asyncio.Lock()
@@ -197,8 +204,10 @@ class Pipeline:
             self._wake.set()
 
     async def _next_batch(self) -> dict[RunKey, DeliveredRun]:
-        """Waits for messages and free slots."""
+        """Waits for messages and free slots. A suspect whose turn has come is a batch of its own."""
         while True:
+            if (suspect := self._suspects.due()) is not None:
+                return {suspect.key: suspect}
             batch: dict[RunKey, DeliveredRun] = {}
             taken = self._inbox.take(self.slots.worth_beginning())
             for delivered in taken:
@@ -212,14 +221,16 @@ class Pipeline:
                 self._wake.clear()
                 if self.waiting:
                     self.slots.stirred.set()
-                    await set_within(self._wake, 1.0)
+                if self.waiting or self._suspects.watchful:
+                    await set_within(self._wake, LOOK_SECONDS if self._suspects.watchful else 1.0)
                 else:
                     await self._wake.wait()
 
     async def _begin(self, batch: dict[RunKey, DeliveredRun]) -> None:
         """Begins a batch of runs and passes them to the executor. Settles the messages of runs that did not begin."""
         refs = [(key, delivered.work.dispatch) for key, delivered in batch.items()]
-        begin = self.store.begin(self.member, refs, self.handlers, self.settings.unknown_after)
+        options = {"suspects": batch.keys() == {self._suspects.turn}} if self._knows_suspects else {}
+        begin = self.store.begin(self.member, refs, self.handlers, self.settings.unknown_after, **options)
         async with self._beginning:
             try:
                 begins = await self.begin_link.run(begin)
@@ -377,6 +388,8 @@ class Pipeline:
                 self.messages.ack(delivered)
             case _ if standing.dispatch != delivered.work.dispatch:  # the run has a newer message
                 self.messages.ack(delivered)
+            case _ if standing.suspect:
+                self._suspects.offer(delivered)
             case _ if standing.early and standing.seconds <= MOMENT:
                 self.messages.deferring.add(delivered)
                 asyncio.get_running_loop().call_later(standing.seconds, self._try_again, delivered)
@@ -535,6 +548,7 @@ class Pipeline:
     def drop(self) -> None:
         """Ends the membership. Its messages and runs now belong to other workers."""
         self.slots.close()
+        self._suspects.end_turn()
         self.messages.return_waiting()
         for attempt in self.running.values():
             attempt.dropped = True

@@ -46,6 +46,7 @@ from rota.sched.store.optional import OnDead, lacks
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
+from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory, why_worn
 from rota.workers.processes.worker_processes import State
@@ -325,6 +326,7 @@ class Worker:
             pools=self._pools,
             weights=self._weights,
             pick=picker(self._app),
+            locks=Locks() if self._parent is None else self._parent.locks,
         )
         heart = WorkerHeartbeat(
             store,

@@ -66,6 +66,7 @@ class Standing(NamedTuple):
     seconds: the time until it makes sense to try again: the rest of the retry delay, or of the owner's lease.
     locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
     early: the run may begin only after `seconds`, because of a rate.
+    suspect: the run could begin, but it is a suspect, and the worker has asked for none.
     """
 
     state: State | None
@@ -77,6 +78,7 @@ class Standing(NamedTuple):
     seconds: float = 0.0
     locked: bool = False
     early: bool = False
+    suspect: bool = False
 
 
 class Begins(NamedTuple):

@@ -25,6 +25,8 @@ OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
 
 LOSSES_LIMIT = 3
 """A run that has lost this many workers is declared dead, because it probably crashes them."""
+SUSPECT_LOSSES = LOSSES_LIMIT - 1
+"""A run that has lost this many workers is a suspect. Workers keep it apart from other runs."""
 
 
 TRANSITIONS: dict[str, tuple[tuple[str, ...], str]] = {

@@ -166,6 +166,9 @@ class Working(Protocol):
 
         Ends runs that are too late to begin, and runs whose handler no worker has had for `unknown_after` seconds. Raises
         Superseded if the worker is no longer a live member.
+
+        A store may take the further keyword `suspects`, which is True by default. With False, it refuses the runs that have lost two
+        workers, and marks them as `suspect`. Without this keyword, workers cannot keep such runs apart from others.
         """
 
     def settle(self, ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:

@@ -39,7 +39,7 @@ def test_rty_04_a_handler_that_kills_its_isolated_process_does_not_harm_the_work
 
 
 def test_rty_04_a_run_that_has_killed_two_workers_is_isolated_from_then_on(field):
-    """In a thread, it kills its worker. Without `self.run.losses >= LOSSES_LIMIT - 1` (workers/attempts/attempt.py), it kills a third
+    """In a thread, it kills its worker. Without `self.run.losses >= SUSPECT_LOSSES` (workers/attempts/attempt.py), it kills a third
     one.
     """
     field.start("scheduler")

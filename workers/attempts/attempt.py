@@ -11,7 +11,7 @@ from rota.sched.handlers.exceptions import NoRetry, UnknownArgument
 from rota.sched.model.attempts import End
 from rota.sched.model.inheritance import Inheritance
 from rota.sched.model.policy import NO_POLICY, Policy
-from rota.sched.model.states import LOSSES_LIMIT
+from rota.sched.model.states import SUSPECT_LOSSES
 from rota.workers.attempts.handover import NOTHING, Pending
 
 if TYPE_CHECKING:
@@ -146,7 +146,7 @@ class Attempt:
         That is either the handler's choice or a precaution. Rota isolates a run that has blocked the event loop of an earlier
         worker, and a run that would be dead after one more lost worker.
         """
-        return bool(self.handler.isolate) or self.run.blocked or self.run.losses >= LOSSES_LIMIT - 1
+        return bool(self.handler.isolate) or self.run.blocked or self.run.losses >= SUSPECT_LOSSES
 
     @property
     def in_loop(self) -> bool:

@@ -38,6 +38,8 @@ class Slots:
     def __post_init__(self) -> None:
         self.open = True
         """Whether runs may begin. A drain sets this to False."""
+        self.paused = False
+        """Whether no run may begin for the sake of a suspect (`suspects.py`)."""
         self.running: dict[tuple[RunKey, int], Attempt] = {}
         self.locked: set[Attempt] = set()
         """The attempts whose ends wait in the outbox for another transaction. They take no slot."""
@@ -53,7 +55,7 @@ class Slots:
 
     def room(self) -> int:
         """The number of runs that may begin now."""
-        if not (self.open and self.trust.valid):
+        if self.paused or not (self.open and self.trust.valid):
             return 0
         now = time.monotonic()
         while self._short and self._short[0] < now - 0.1:

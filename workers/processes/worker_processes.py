@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import RotaError
 from rota.sched.member import monitor
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
+from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics
 
 if TYPE_CHECKING:
@@ -63,10 +64,12 @@ class ParentLink:
 
     control: carries states to the parent, and the order to retire from it.
     metrics: the pipe for `ProcessMetrics.report_to`. None if the worker serves no metrics.
+    locks: shared with the parent's other processes.
     """
 
     control: Connection
     metrics: Connection | None
+    locks: Locks = field(default_factory=Locks)
 
     def report(self, state: Callable[[], State], retire: Callable[[], object]) -> None:
         """Starts a thread that reports the state, also while the event loop is blocked. It calls `retire` on the parent's order."""
@@ -91,10 +94,11 @@ class _Process:
         child: Callable[[Settings, ParentLink], int],
         refuse: Connection,
         metrics: ProcessMetrics | None,
+        locks: Locks,
     ) -> None:
         self._control, there = mp.Pipe()
         with there, metrics.add_child() if metrics else nullcontext() as reports:
-            args = replace(settings, processes=1), child, list(sys.path), refuse, ParentLink(there, reports)
+            args = replace(settings, processes=1), child, list(sys.path), refuse, ParentLink(there, reports, locks)
             self._process = mp.get_context("spawn").Process(target=_live, args=args)
             self._process.start()
         self.pid = self._process.pid
@@ -238,7 +242,7 @@ def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int
     places: list[_Place] = []
     metrics = _open_ports(settings, places) if settings.metrics else None
     refusals, refuse = mp.Pipe(duplex=False)  # an exit code would not do: a handler can exit with any
-    spawn = partial(_Process, settings, child, refuse, metrics)
+    spawn = partial(_Process, settings, child, refuse, metrics, Locks.for_children())
     places.extend(_Place(spawn, settings.lease) for _ in range(settings.processes))
     first = {place.process.pid for place in places}
     refused = 0

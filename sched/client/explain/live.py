@@ -22,6 +22,7 @@ from rota.sched.client.explain.reasons import (
 from rota.sched.model.attempts import WORKS_ON
 from rota.sched.model.limits.held import is_paused, waits_for_resume
 from rota.sched.model.policy import stored_field
+from rota.sched.model.states import SUSPECT_LOSSES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -46,6 +47,8 @@ def of_run(run: Row, job: Row | None, status: StatusView) -> list[Reason]:
             found = [first._replace(text=first.text + _interrupted(run)), *others]
         case _:
             assert_never(state)
+    if state in {"waiting", "retrying"} and not run["ready_at"] and run["losses"] >= SUSPECT_LOSSES:
+        found.insert(0 if found[0].code == "waits_for_worker" else len(found), _suspect(run))
     if state != "running" and run["expires_at"] and run["expires_at"] <= status.now:
         text = f"{run_text(run)} had to start by {time_text(run['expires_at'])}. A scheduler soon ends it as expired."
         found.insert(0, Reason("too_late", text, f"rota show {short(run['job_id'])}"))
@@ -214,6 +217,14 @@ def _waiting(run: Row, status: StatusView) -> list[Reason]:
     if unserved(run["queue"], status):
         found.append(_no_worker(run))
     return found or [_no_free_worker(run, status)]
+
+
+def _suspect(run: Row) -> Reason:
+    text = (
+        f"{run_text(run)} has lost {run['losses']} workers, so it waits until a worker can run it alone. "
+        "Each worker runs one such run at a time."
+    )
+    return Reason("suspect", text, serve(run["queue"]))
 
 
 def _no_worker(run: Row) -> Reason:

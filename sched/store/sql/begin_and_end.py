@@ -12,6 +12,7 @@ from rota.sched.model.attempts import Begins, End, Standing
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.pace import MOMENT, pace, rates_of
 from rota.sched.model.run import Run, pause_without_handler, unknown_to_worker, with_limits
+from rota.sched.model.states import SUSPECT_LOSSES
 from rota.sched.model.ways import checked_again
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
@@ -29,12 +30,14 @@ _MAY_BE_PAUSED = checked_again("pause")
 
 
 @transaction()
-def begin(
+def begin(  # noqa: PLR0913 - as the protocol says
     store: Base,
     member: int,
     refs: Sequence[tuple[RunKey, int]],
     handlers: Collection[str] | None = None,
     unknown_after: float = 3600.0,
+    *,
+    suspects: bool = True,
 ) -> Steps[Begins]:
     yield from store.check_live(member)
     runs, locked = yield from store.free_runs_of([key for key, _ in refs])
@@ -54,6 +57,8 @@ def begin(
             ready.append((yield from _with_checkpoint(run)))
     paused = yield from hold_paused([run for run in ready if _may_be_paused(run)])
     runs |= paused
+    apart = {run.key for run in ready if run.losses >= SUSPECT_LOSSES and not suspects and run.key not in paused}
+    ready = [run for run in ready if run.key not in apart]
     paced, early = yield from _count_starts(store, [run for run in ready if run.key not in paused])
     ready = [run for run in ready if run.key not in paused and run.key not in early]
     back = [runs[key].withdrawn(now) for key, wait in early.items() if wait > MOMENT]
@@ -66,6 +71,7 @@ def begin(
     refused = yield from _standings([key for key, _ in refs if key not in taken], runs | locked, now)
     refused |= {key: refused[key]._replace(locked=True) for key in locked}
     refused |= {key: refused[key]._replace(seconds=wait, early=True) for key, wait in early.items() if wait <= MOMENT}
+    refused |= {key: refused[key]._replace(suspect=True) for key in apart}
     pause = pause_without_handler(unknown_after)
     for run, _ in unknown:
         if refused[run.key].state is not None:

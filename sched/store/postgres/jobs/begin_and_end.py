@@ -14,7 +14,7 @@ from rota.sched.model.limits import JOB
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.policy import to_columns
 from rota.sched.model.run import pause_without_handler, unknown_to_worker
-from rota.sched.model.states import is_idle
+from rota.sched.model.states import SUSPECT_LOSSES, is_idle
 from rota.sched.model.ways import checked_again
 from rota.sched.store.postgres.create_history_days import TODAY_TABLE
 from rota.sched.store.postgres.fragments import (
@@ -77,15 +77,16 @@ _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
     and (num_nonnulls({columns(checked_again("pause"), "r")}) = 0 or not ({IS_PAUSED}))
     and {FREE}"""
 _PACED = "(r.paced and r.limits is not null)"
+_SUSPECT = f"(r.losses >= {SUSPECT_LOSSES} and not %(suspects)s)"
 
-# Leaves out the runs that have a rate, unless their starts are counted.
+# Leaves out suspects, and the runs that have a rate, unless their starts are counted.
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
   update rota.run r set state = 'running', owner = me.id, fence = nextval('rota.number'), attempt = r.attempt + 1,
     begun_at = clock_timestamp(), retry_at = null, ready_at = null, unknown_since = null
   from me cross join {_REFS} with ordinality x(id, tick, dispatch, n)
-  where {_MAY_BEGIN} and (%(counted)s or not {_PACED})
+  where {_MAY_BEGIN} and (%(counted)s or not {_PACED}) and not {_SUSPECT}
   returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
@@ -97,9 +98,9 @@ took as (
 )
 select me.id, took.* from me left join took on true
 """
-PACED = f"""
-select x.n, r.limits, r.handler from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r
-where {_MAY_BEGIN} and {_PACED} order by r.due_at
+LEFT_OUT = f"""
+select x.n, r.limits, r.handler, {_SUSPECT} from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r
+where {_MAY_BEGIN} and ({_PACED} or {_SUSPECT}) order by r.due_at
 """
 
 GIVE_BACK = f"""
@@ -308,14 +309,22 @@ def begin(
     refs: Sequence[tuple[RunKey, int]],
     handlers: Collection[str] | None = None,
     unknown_after: float = 3600.0,
+    *,
+    suspects: bool = True,
 ) -> Steps[Begins]:
     refs = sorted(refs)
-    params = {"member": member, "handlers": None if handlers is None else quoted(handlers)}
+    params = {"member": member, "handlers": None if handlers is None else quoted(handlers), "suspects": suspects}
     begun = yield from _begin(refs, params, counted=False)
     if len(begun) == len(refs):
         return Begins(begun, {})
     refs, early = _without(refs, {run.key for run in begun}), {}
-    if paced := (yield Query(PACED, params | _refs(refs))):
+    paced = []
+    for n, gates, handler, suspect in (yield Query(LEFT_OUT, params | _refs(refs))):
+        if suspect:
+            early[refs[n - 1][0]] = Standing("waiting", refs[n - 1][1], handler, suspect=True)
+        else:
+            paced.append((n, gates, handler))
+    if paced:
         waits = yield from count_starts({n: gates for n, gates, _ in paced})
         for n, _, handler in (row for row in paced if row[0] in waits):
             key, dispatch = refs[n - 1]
@@ -324,7 +333,7 @@ def begin(
             for n, _ in (yield Query(GIVE_BACK, _refs(back))):
                 early[back[n - 1][0]] = Standing("waiting", 0, early[back[n - 1][0]].handler)
         begun += yield from _begin(sorted(refs[n - 1] for n, *_ in paced if n not in waits), params, counted=True)
-        refs = _without(refs, {*early, *(run.key for run in begun)})
+    refs = _without(refs, {*early, *(run.key for run in begun)})
     begins = (yield from _refuse(begun, refs, handlers, unknown_after)) if refs else Begins(begun, {})
     return begins._replace(refused={**begins.refused, **early})
 

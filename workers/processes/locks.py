@@ -1,0 +1,65 @@
+"""The locks that the processes of one worker share. The kernel releases those of a process that ends, however it ends."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import sys
+import tempfile
+from dataclasses import dataclass
+from enum import IntEnum
+from multiprocessing.connection import Connection
+
+
+class Lock(IntEnum):
+    """Each lock is a byte of a file.
+
+    TURN: taken by the process that has a suspect (`suspects.py`).
+    PAUSE: taken by that process while no other run may begin.
+    BUSY: shared by the processes that may begin runs, or have runs for which a suspect waits.
+    """
+
+    TURN = 0
+    PAUSE = 1
+    BUSY = 2
+
+
+@dataclass(frozen=True)
+class Locks:
+    """No method waits. Without a file, this is the only process, and gets every lock.
+
+    file: a Connection only because multiprocessing can pass those to a new process.
+    """
+
+    file: Connection | None = None
+
+    @classmethod
+    def for_children(cls) -> Locks:
+        if sys.platform == "linux":  # a container may have no writable folder
+            return cls(Connection(os.memfd_create("rota locks")))
+        with tempfile.TemporaryFile() as file:
+            return cls(Connection(os.dup(file.fileno())))
+
+    @property
+    def shared(self) -> bool:
+        """Whether there can be other processes."""
+        return self.file is not None
+
+    def take(self, lock: Lock) -> bool:
+        """Returns whether this process now has the lock to itself."""
+        return self._set(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+    def share(self, lock: Lock) -> bool:
+        """Returns whether this process now shares the lock, so that no other can take it."""
+        return self._set(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+    def release(self, lock: Lock) -> None:
+        self._set(lock, fcntl.LOCK_UN)
+
+    def _set(self, lock: Lock, how: int) -> bool:
+        if self.file is not None:
+            try:
+                fcntl.lockf(self.file.fileno(), how, 1, lock)
+            except (BlockingIOError, PermissionError):
+                return False
+        return True

@@ -1,0 +1,122 @@
+"""Keeps a suspect, which is a run that one more lost worker makes poison, apart from all other runs.
+
+Its own process is not enough, because a memory limit can kill all processes of a container. So the store refuses to begin a suspect
+until the worker asks for it, and the processes of a worker give one suspect at a time a turn:
+
+    wait    no run begins, until the running ones have ended or have lasted for `PROVEN_SECONDS`
+    alone   the suspect runs, and no other run begins for `ALONE_SECONDS`
+    shared  other runs begin again, but no suspect, until its attempt has ended
+
+The two times keep long runs from starving a suspect, and a long suspect from stopping the worker.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rota.workers.processes.locks import Lock, Locks
+
+if TYPE_CHECKING:
+    from rota.sched.base.ids import RunKey
+    from rota.workers.attempts.attempt import DeliveredRun
+    from rota.workers.attempts.slots import Slots
+    from rota.workers.inbox.messages import Messages
+
+log = logging.getLogger("rota.workers.pipeline")  # users configure this name
+
+PROVEN_SECONDS = 30.0
+"""A suspect does not wait for a run that has lasted this long."""
+ALONE_SECONDS = 60.0
+"""The longest time that a running suspect keeps other runs from beginning."""
+LOOK_SECONDS = 0.25
+"""The time between two calls of `due`, while the answer can change without an event in this process."""
+
+
+@dataclass(eq=False)
+class Suspects:
+    """The turns of suspects, as one process sees them. It pauses its `slots` for them."""
+
+    slots: Slots
+    messages: Messages
+    locks: Locks
+
+    def __post_init__(self) -> None:
+        self.turn: RunKey | None = None
+        """The suspect whose turn it is in this process."""
+        self._waiting: DeliveredRun | None = None
+        self._pause_ends = -math.inf
+        """The time when the present step of the turn ends at the latest."""
+        self._paused = self._rested = -math.inf
+        """When the latest pause began, and when other runs have had as much time after it."""
+        self._first_refusal = self._last_refusal = -math.inf
+        """When suspects have had to come back since the latest turn. The longer that lasts, the less often they come."""
+
+    @property
+    def watchful(self) -> bool:
+        """Whether the caller has to ask `due` every `LOOK_SECONDS`."""
+        return self.turn is not None or self.locks.shared
+
+    def offer(self, delivered: DeliveredRun) -> None:
+        """Gives a suspect the turn. If that is not possible now, its message comes again later, perhaps to another worker."""
+        now = time.monotonic()
+        if self.turn is None and (now >= self._rested or not self.slots.running):
+            if self.locks.take(Lock.TURN) and self.locks.take(Lock.PAUSE):
+                log.warning(
+                    "run %s has lost two workers: no other run begins here, so that it runs alone", delivered.key
+                )
+                self.turn, self._waiting, self._last_refusal = delivered.key, delivered, -math.inf
+                self._pause_ends = now + 2 * PROVEN_SECONDS  # another process may hang
+                return
+            self.locks.release(Lock.TURN)
+        if now - self._last_refusal > ALONE_SECONDS:
+            self._first_refusal = now
+        self._last_refusal = now
+        self.messages.defer(delivered, min(30.0, 1 + (now - self._first_refusal) // 10))
+
+    def due(self) -> DeliveredRun | None:
+        """Advances the turn. Returns its suspect once, when it should begin. Call this only while no runs are beginning."""
+        if not (self.watchful or self.slots.paused):
+            return None
+        now = time.monotonic()
+        if self._waiting is not None:
+            if not (self.slots.open and self.slots.trust.valid):
+                self.end_turn()
+            elif self._quiet(now) and (self.locks.take(Lock.BUSY) or now >= self._pause_ends):
+                self._pause(now, paused=True)
+                suspect, self._waiting, self._pause_ends = self._waiting, None, now + ALONE_SECONDS
+                return suspect
+        elif self.turn is not None and all(key != self.turn for key, _ in self.slots.running):
+            self.end_turn()
+        if self._waiting is not None or now < self._pause_ends:
+            self._pause(now, paused=True)
+        else:
+            # For the process of the suspect, this also ends the pause of the others.
+            free = self.locks.share(Lock.PAUSE) and self.locks.share(Lock.BUSY)
+            self.locks.release(Lock.PAUSE)
+            self._pause(now, paused=not free)
+            if not free and self._quiet(now):
+                self.locks.release(Lock.BUSY)
+        return None
+
+    def _quiet(self, now: float) -> bool:
+        return all(now - attempt.began >= PROVEN_SECONDS for attempt in self.slots.running.values())
+
+    def _pause(self, now: float, *, paused: bool) -> None:
+        if paused and not self.slots.paused:
+            self._paused = now
+        elif self.slots.paused and not paused:
+            self._rested = now + (now - self._paused)
+            self.slots.stirred.set()
+        self.slots.paused = paused
+
+    def end_turn(self) -> None:
+        """Lets other runs and suspects begin. Returns the message of a suspect that has not begun."""
+        if self._waiting is not None:
+            self.messages.give_back([self._waiting])
+        self.turn, self._waiting, self._pause_ends = None, None, -math.inf
+        for lock in Lock:
+            self.locks.release(lock)
