@@ -1,4 +1,4 @@
-"""Writes the pages of docs/reference that come from the code: cli.md, settings.md and python.md.
+"""Writes the pages of docs/reference that come from the code: cli.md, settings.md, python.md and private-parts.md.
 
 reference.py           write the pages
 reference.py --check   exit with 1 if a page is out of date
@@ -26,6 +26,7 @@ from rota.cli.common import EXIT_CODES, app
 from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.durations import duration_text
 from rota.sched.base.ids import RunKey
+from rota.sched.base.private_parts import PARTS, Part
 from rota.sched.client.explain.reasons import Reason
 from rota.sched.client.redrive import Which
 from rota.sched.gateway.client import TIMEOUT
@@ -507,7 +508,40 @@ def python_page() -> Iterator[str]:
     yield from entry(rota.commands.rota_command)
 
 
-PAGES = {"cli.md": cli_page, "settings.md": settings_page, "python.md": python_page}
+PRIVATE_PARTS = """
+Rota uses these parts of other libraries, although they are private or undocumented. An update of a library may change them.
+
+A process looks for the parts that it needs when it starts as a member, opens a client, makes a sandbox, or starts Django. If one is missing, it
+stops with an error that names the library, its version and the part. Go back to the version that you had before, or upgrade Rota.
+`requirements-dev.txt` has the versions with which Rota is tested.
+
+The check imports no library. If your process imports one only later, Rota looks for the names in its source. Otherwise it also
+compares the parameters. No check can see that a part behaves differently, so try an update before you deploy it.
+"""
+
+
+def part_row(part: Part) -> tuple[str, str, str]:
+    """The place, the names without their parameters, and the reason."""
+    names = [f"`{each}`".replace("|", "` or `") for each in re.sub(r"\(.*?\)", "", part.names).split()]
+    optional = " Rota also starts without it." if part.when is None else ""
+    return f"`{part.place.replace(':', '.')}`", ", ".join(names), part.reason + optional
+
+
+def private_parts_page() -> Iterator[str]:
+    """From the table that the check at the start uses."""
+    yield "# Private parts of libraries"
+    yield PRIVATE_PARTS.strip()
+    for library, parts in groupby(PARTS, lambda part: part.library):
+        yield f"## {library}"
+        yield table(("in", "part", "reason"), map(part_row, parts))
+
+
+PAGES = {
+    "cli.md": cli_page,
+    "settings.md": settings_page,
+    "python.md": python_page,
+    "private-parts.md": private_parts_page,
+}
 
 
 def main() -> None:

@@ -32,6 +32,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
+from rota.sched.base import private_parts
 from rota.sched.apps.app import App
 from rota.sched.apps.several_apps import together
 from rota.sched.base.arguments import check_flags, quoted
@@ -54,6 +55,7 @@ from rota.workers.running import failure_log
 from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
 from rota.workers.runtime import event_loop
+from rota.workers.runtime.forks import running_loop
 from rota.workers.simulated import ByWeights, SimulatedWorker, Trusted
 
 if TYPE_CHECKING:
@@ -161,6 +163,7 @@ class Sandbox:
             raise UsageError(f"app is {quoted(app)}: give a rota.App, or a list of them")
         check_flags(limits=limits, eager=eager)
         app = together(each.load() for each in apps)
+        private_parts.check()
         self.app: App = app
         self._limits = limits
         self.now = datetime.now(UTC) if start is None else utc(start, "start")
@@ -338,7 +341,7 @@ class Sandbox:
             with _marking_ctrl_c():
                 if attempt.in_loop:
                     return self._await(call(), variables), None
-                in_async_test = asyncio._get_running_loop() is not None  # noqa: SLF001 - documented for event loops
+                in_async_test = running_loop() is not None
                 return (_in_thread(call) if in_async_test else call()), None
         except Interrupted:
             raise KeyboardInterrupt from None

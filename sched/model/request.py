@@ -12,7 +12,6 @@ import json
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache, partial
-from json.encoder import encode_basestring as _string
 from typing import TYPE_CHECKING, Any, TypedDict, Unpack, get_args
 
 from rota.sched.base.arguments import check_filled, check_text, quoted
@@ -239,6 +238,9 @@ def args_text(args: Mapping[str, Any]) -> str:
         raise UsageError(f"args have {size} bytes of JSON, the limit is {JSON_LIMIT}: {remedy}")
     check_json(args, "args")
     return text
+
+
+_string = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def _simple_text(args: Mapping[str, Any]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from importlib.metadata import entry_points
 from typing import TYPE_CHECKING
 
+from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
 from rota.sched.base.extras import find_plugin
 from rota.sched.base.urls import shown
@@ -25,7 +26,11 @@ def open_store(url: str) -> Store:
             f"the store's URL is {shown(url)}: give text such as postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
         )
     scheme = url.partition("://")[0].partition("+")[0] if "://" in url else ""
-    if (kind := find_plugin(ENTRY_POINTS, scheme)) is not None:
+    try:
+        kind = find_plugin(ENTRY_POINTS, scheme)
+    finally:  # a missing part may be why the import has failed
+        private_parts.check(*(("pymysql", "aiomysql") if scheme in {"mysql", "mariadb"} else ()))
+    if kind is not None:
         store: Store = kind(url)
         return store
     known = ", ".join(sorted(entry.name for entry in entry_points(group=ENTRY_POINTS)))

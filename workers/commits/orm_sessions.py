@@ -7,6 +7,7 @@ committed. Where the handler's intent is unclear, or a write would be lost again
 
 from __future__ import annotations
 
+import inspect
 import re
 import sys
 from contextlib import suppress
@@ -148,7 +149,7 @@ class Sessions:
                 setattr(each, name, partial(wrapper, getattr(each, name)))
 
     def _note_cause(self, close: Callable[[], Any]) -> Any:
-        caller = sys._getframe(1)  # noqa: SLF001 - only `__exit__` knows whether its own block has raised
+        caller: Any = inspect.currentframe().f_back  # type: ignore[union-attr]  # only `__exit__` knows whether its own block has raised
         by_with = caller.f_code in _EXITS
         error = caller.f_locals["value"] if by_with else sys.exception()
         self._closing = by_with, error is not None and not isinstance(error, GeneratorExit)

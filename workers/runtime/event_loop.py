@@ -73,7 +73,8 @@ def variables_in(frames: Iterable[FrameType]) -> Variables | None:
     """Returns the context variables of the task or callback that an event loop executes in these frames."""
     for frame in frames:
         if frame.f_code is asyncio.Handle._run.__code__:  # noqa: SLF001 - there is no other way
-            return frame.f_locals["self"]._context  # type: ignore[no-any-return]  # noqa: SLF001 - as above
+            handle = frame.f_locals["self"]
+            return handle.get_context() if hasattr(handle, "get_context") else handle._context  # type: ignore[no-any-return]  # noqa: SLF001 - public since Python 3.12
     return None
 
 

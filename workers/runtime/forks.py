@@ -50,7 +50,7 @@ def separate_forks() -> None:
         # A signal that arrives right after the fork has to wait until the fork has its own handlers.
         forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
         forking.in_worker = os.getpid() == worker
-        forking.loop = asyncio._get_running_loop()  # noqa: SLF001 - exported by asyncio, and does not raise
+        forking.loop = running_loop()
 
     def after() -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, forking.mask)
@@ -67,6 +67,14 @@ def separate_forks() -> None:
             after()
 
     os.register_at_fork(before=before, after_in_parent=after, after_in_child=in_fork)
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    """The event loop that runs in this thread, if any."""
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
 
 
 def _end_on_return_to(loop: asyncio.AbstractEventLoop) -> None:

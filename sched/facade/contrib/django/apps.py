@@ -9,6 +9,7 @@ from django.db.backends.signals import connection_created
 from django.db.models.signals import pre_migrate
 from rota.contrib.django import clients, config, handler_transaction, submitting, tables
 from rota.contrib.django.checks import check_backends, check_databases, check_settings
+from rota.sched.base import private_parts
 from rota.sched.client import default
 
 
@@ -18,6 +19,7 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
 
     def ready(self) -> None:
         """Opens no connection, and imports no handlers."""
+        private_parts.check()
         config.remember_databases()
         checks.register(check_settings)
         checks.register(check_databases)

@@ -1,0 +1,231 @@
+"""The parts of other libraries that Rota uses although they are private or undocumented, and the check for them at the start.
+
+The check, `tests/unit/test_private_parts.py` and docs/reference/private-parts.md all come from PARTS.
+"""
+
+from __future__ import annotations
+
+import inspect
+import platform
+import re
+import sys
+from contextlib import suppress
+from importlib import import_module
+from importlib.machinery import PathFinder
+from importlib.metadata import PackageNotFoundError, version
+from importlib.util import find_spec
+from pathlib import Path
+from typing import NamedTuple
+
+from rota.sched.base.errors import UsageError
+
+
+class Part(NamedTuple):
+    """Some names in a module, or in one of its classes.
+
+    place: `module` or `module:Class`.
+    names: separated by spaces. `a|b` is either of two names, and `a(x,y=)` is called with an argument and the keyword `y`.
+        `a.x` is the parameter `x` of the function `a`.
+    when: the modules that show, all together, that a process needs the part. None if Rota also works without it.
+    """
+
+    place: str
+    names: str
+    when: tuple[str, ...] | None
+    reason: str
+
+    @property
+    def module(self) -> str:
+        return self.place.partition(":")[0]
+
+    @property
+    def library(self) -> str:
+        """The name under which it is installed."""
+        top = self.module.partition(".")[0]
+        return "Python" if top in sys.stdlib_module_names else top.replace("_", "-")
+
+
+_POSTGRES, _SQL = "rota.sched.store.postgres", "rota.sched.store.sql"
+_MEMBER, _WORKER = "rota.sched.member.heartbeat", "rota.workers"
+_DJANGO, _TASKS, _SANDBOX = "rota.contrib.django.apps", "rota.contrib.django.tasks_api", "rota.testing"
+
+# fmt: off
+PARTS = (
+    Part("psycopg._connection_base:BaseConnection", "_num_transactions _prepared", (_POSTGRES,),
+         "Rota ends a handler's transaction and resets its session in one message. It has to do the driver's bookkeeping itself."),
+    Part("psycopg._preparing:PrepareManager", "clear(self)", (_POSTGRES,),
+         "After such a rollback, prepared statements may be about tables that are gone."),
+    Part("psycopg._cursor_base:BaseCursor", "_adapters", (_POSTGRES,),
+         "A submit on your connection uses Rota's converters. The public way registers them one by one, for each submit."),
+    Part("psycopg.connection:Connection", "wait(self,gen) lock", (_POSTGRES,),
+         "Each wait ends at a deadline, without the cancel that a frozen server would not answer."),
+    Part("psycopg.connection_async:AsyncConnection", "wait(self,gen)", (_POSTGRES,),
+         "The same, for asyncio."),
+    Part("psycopg.waiting", "Wait wait(gen,fileno,interval=) wait_async(gen,fileno,interval=)", (_POSTGRES,),
+         "An interrupt must not cancel a commit that waits for a standby."),
+    Part("psycopg.generators", "send(pgconn) execute(pgconn)", (_POSTGRES,),
+         "Rota sends several statements in one message, and needs the results before an error."),
+    Part("psycopg.errors", "error_from_result(result,encoding)", (_POSTGRES,),
+         "An error among those results becomes the driver's usual exception."),
+    Part("psycopg.adapt:Transformer", "get_dumper dump_sequence set_loader_types load_sequence", (_POSTGRES,),
+         "It converts values for `ctx.write`, and for connections of psycopg2 and asyncpg."),
+    Part("sqlalchemy.engine.base:Connection", "_Connection__can_reconnect", (_WORKER,),
+         "A connection whose transaction a handler has ended must not connect again. Only `close()` sets this."),
+    Part("sqlalchemy.engine.base:Connection", "_commit_impl(self)", (_SANDBOX,),
+         "An eager sandbox runs jobs after a commit, and a `Connection` has no event for that moment."),
+    Part("sqlalchemy.exc:DBAPIError", "instance(statement,params,orig,base,connection_invalidated=)", (_POSTGRES,),
+         "Errors of statements that Rota sends past SQLAlchemy get the classes that your code expects."),
+    Part("sqlalchemy.dialects.postgresql.asyncpg:AsyncAdapt_asyncpg_connection", "_handle_exception(self,error)", (_POSTGRES, "asyncpg"),
+         "The same, for errors of asyncpg."),
+    Part("sqlalchemy.orm.session:Session", "binds|_Session__binds", (_WORKER,),
+         "Rota finds the sessions that use a handler's connection. `binds` is public since SQLAlchemy 2.1."),
+    Part("sqlalchemy.orm.session:Session", "__exit__.value", (_WORKER,),
+         "Only this argument tells whether the block of a session has raised. No event comes before a session closes."),
+    Part("sqlalchemy.ext.asyncio.session:AsyncSession", "__aexit__.value", (_WORKER,),
+         "The same, for asyncio."),
+    Part("alembic.ddl.impl:DefaultImpl", "get_by_dialect(dialect)", (_SQL,),
+         "Migrations use standard SQL on a database that Alembic does not know."),
+    Part("aiosqlite.core:Connection", "_conn", (_SQL, "aiosqlite"),
+         "A submit refuses a connection with `autocommit=True`, and aiosqlite does not show that setting."),
+    Part("pymysql.connections:Connection", "_read_timeout _write_timeout", (_SQL, "pymysql"),
+         "Each statement gets the time that is left until its deadline. PyMySQL takes timeouts only when it connects."),
+    Part("pymysql.connections:Connection", "_execute_command(self,command,sql) _read_ok_packet(self)", (_SQL, "pymysql"),
+         "Rota resets the session after a handler with COM_RESET_CONNECTION, for which there is no method."),
+    Part("aiomysql.connection:Connection", "_execute_command(self,command,sql) _read_ok_packet(self)", (_SQL, "aiomysql"),
+         "The same, for asyncio."),
+    Part("aiomysql.connection:Connection", "_request_authentication(self) _connect(self) server_capabilities client_flag", (_SQL, "aiomysql"),
+         "Rota stops a login before it goes out in plain text to a server without TLS. `connect()` takes no subclass."),
+    Part("asyncpg.connection:Connection", "_params", None,
+         "Rota warns of a submit on a connection to another database. Asking the server would cost each submit a round trip."),
+    Part("pika.connection:Connection", "_terminate_stream(self,error)", (_MEMBER,),
+         "Rota drops the socket of a broker that does not answer. `close()` would wait for it."),
+    Part("pika.spec", "props", (_MEMBER,),
+         "Rota registers a decoder that lets a message through even if pika cannot read its headers."),
+    Part("aio_pika.connection", "make_url(url)", ("rota.sched.gateway.client",),
+         "`BrokerClient` makes its connection before it connects, so that it can always close it."),
+    Part("django.db.backends.base.base:BaseDatabaseWrapper",
+         "atomic_blocks in_atomic_block needs_rollback closed_in_transaction run_on_commit run_and_clear_commit_hooks(self) "
+         "execute_wrappers wrap_database_errors ensure_connection(self) validate_no_broken_transaction(self) validate_thread_sharing(self)", (_DJANGO,),
+         "Submits and the end of a run join Django's transaction, whose state has no public interface."),
+    Part("django.db.backends.base.operations:BaseDatabaseOperations", "execute_sql_flush(self,sql_list)", (_DJANGO,),
+         "The end of a `TransactionTestCase` empties Rota's tables, too. Its signal is missing with `available_apps`."),
+    Part("django.db.transaction:Atomic", "_from_testcase", (_DJANGO,),
+         "Rota tells the transaction of a `TestCase` from one of your code."),
+    Part("django.db.backends.sqlite3.base:DatabaseWrapper", "transaction_mode", (_DJANGO, "django.db.backends.sqlite3.base"),
+         "Rota's transactions wait for other writers at their start, whatever the project has set."),
+    Part("django.db.backends.postgresql.base:DatabaseWrapper", "_configure_connection(self,connection) close_pool(self)", ("rota.contrib.django.worker", "psycopg_pool"),
+         "A worker resets each connection that returns to Django's pool, and the pool sets up only new ones."),
+    Part("django.utils.json", "normalize_json(value)", (_TASKS, "django.tasks"),
+         "A task's arguments get the same form as with Django's own backends."),
+    Part("django_tasks.utils", "normalize_json(value)", (_TASKS, "django_tasks"),
+         "The same, for the backport."),
+    Part("asgiref.sync:SyncToAsync", "threadlocal thread_sensitive_context context_to_thread_executor", (_WORKER, "asgiref.sync"),
+         "Each run gets a thread of its own for `sync_to_async`, and leaves no event loop behind in it."),
+    Part("asgiref.sync:AsyncToSync", "executors", (_DJANGO, _SANDBOX),
+         "In a sandbox, the test's thread serves the ORM's async methods, because only it sees the data of a `TestCase`."),
+    Part("sentry_sdk.scope:Scope",
+         "fork(self) set_isolation_scope(scope) set_current_scope(scope) set_new_propagation_context(self) apply_to_event(self,event,hint)",
+         (_WORKER, "sentry_sdk:get_isolation_scope"),
+         "A run's scope has to last until the worker has logged its death, also from another process. No `with` block spans that."),
+    Part("typer.core:TyperGroup", "parse_args(self,ctx,args) invoke(self,ctx)", ("rota.cli.common",),
+         "All commands turn their errors into exit codes in one place."),
+    Part("uvicorn.server:Server", "capture_signals(self)", ("rota.cli.web.server",),
+         "The console handles signals itself, and uvicorn has no setting for that."),
+    Part("sys", "_current_frames", (),
+         "The log shows where a handler or a blocked event loop hangs."),
+    Part("multiprocessing.resource_tracker", "ensure_running", (_WORKER,),
+         "A worker starts this helper early, because its start would unblock the signals that a new process must not get yet."),
+    Part("asyncio.events:Handle", "_run(self) get_context|_context", (_WORKER,),
+         "A worker finds the run that blocks its event loop, or that exits in a callback. `get_context` is public since Python 3.12."),
+    Part("asyncio.base_events:BaseEventLoop", "_ready", None,
+         "A handler's fork that returns to the worker's event loop ends before any callback of the worker."),
+)
+# fmt: on
+
+_passed: set[tuple[Part, bool]] = set()
+"""Each part that was found, and whether its module was imported then."""
+
+
+def check(*coming: str) -> None:
+    """Raises UsageError if a part that this process needs has changed. `coming` are modules that it is about to import."""
+    for part in PARTS:
+        imported = part.module in sys.modules
+        if (
+            part.when is None
+            or (part, imported) in _passed
+            or not all(each in coming or _loaded(each) for each in part.when)
+        ):
+            continue
+        if (imported or not _seems_there(part)) and (names := changed(part)):
+            raise UsageError(_refusal(part, names))
+        _passed.add((part, imported))
+
+
+def changed(part: Part) -> list[str]:
+    """The names that are missing, or that take other arguments now. Imports the module."""
+    try:
+        owner = import_module(part.module)
+        if name := part.place.partition(":")[2]:
+            owner = getattr(owner, name)
+    except (ImportError, AttributeError):
+        return part.names.split()
+    return [each for each in part.names.split() if not any(_fits(owner, one) for one in each.split("|"))]
+
+
+def has(owner: object, name: str) -> bool:
+    """Whether a module or class has an attribute, or the methods of the class use one."""
+    if hasattr(owner, name):
+        return True
+    methods = (
+        each for kind in getattr(owner, "__mro__", ()) for each in vars(kind).values() if inspect.isfunction(each)
+    )
+    return any(name in inspect.unwrap(each).__code__.co_names for each in methods)
+
+
+def _fits(owner: object, use: str) -> bool:
+    name, called, words = use.removesuffix(")").partition("(")
+    name, _, parameter = name.partition(".")
+    if not (called or parameter):
+        return has(owner, name)
+    try:
+        signature = inspect.signature(getattr(owner, name))
+        if parameter:
+            return parameter in signature.parameters
+        given = words.split(",")
+        keywords = {each[:-1]: None for each in given if each.endswith("=")}
+        signature.bind(*given[: len(given) - len(keywords)], **keywords)
+    except (AttributeError, TypeError):
+        return False
+    except ValueError:  # a function in C need not tell its parameters
+        return True
+    return True
+
+
+def _loaded(sign: str) -> bool:
+    module, _, name = sign.partition(":")
+    return hasattr(sys.modules.get(module), name or "__name__")
+
+
+def _seems_there(part: Part) -> bool:
+    """Whether the source of a module that is not imported yet has all the names. To import SQLAlchemy would slow the start."""
+    top, *below = part.module.split(".")
+    if (spec := find_spec(top)) is None:  # Rota names a missing extra where it needs one
+        return True
+    for name in below:
+        spec = spec and PathFinder.find_spec(name, spec.submodule_search_locations or [])
+    with suppress(OSError, UnicodeError):
+        source = Path(spec.origin).read_text("utf-8") if spec and spec.origin else ""
+        uses = [part.place.partition(":")[2], *re.sub(r"\(.*?\)|\.\w+|\b_[A-Z]\w*?(?=__)", "", part.names).split()]
+        return bool(source) and all(re.search(rf"(?:{each})\b", source) for each in uses)
+    return False
+
+
+def _refusal(part: Part, names: list[str]) -> str:
+    try:
+        number = platform.python_version() if part.library == "Python" else version(part.library)
+    except PackageNotFoundError:
+        number = "of an unknown version"
+    return (
+        f"Rota cannot work with {part.library} {number}, where {part.place.replace(':', '.')} has no {' and no '.join(names)}: "
+        f"go back to the version of {part.library} that you had before, or upgrade Rota (see docs/reference/private-parts.md)"
+    )
