@@ -45,7 +45,7 @@ class Part(NamedTuple):
         return "Python" if top in sys.stdlib_module_names else top.replace("_", "-")
 
 
-_POSTGRES, _SQL = "rota.sched.store.postgres", "rota.sched.store.sql"
+_POSTGRES, _SQL = "rota.sched.store.postgres.store", "rota.sched.store.sql.store"
 _MEMBER, _WORKER = "rota.sched.member.heartbeat", "rota.workers"
 _DJANGO, _TASKS, _SANDBOX = "rota.contrib.django.apps", "rota.contrib.django.tasks_api", "rota.testing"
 
@@ -149,7 +149,7 @@ _passed: set[tuple[Part, bool]] = set()
 def check(*coming: str) -> None:
     """Raises UsageError if a part that this process needs has changed. `coming` are modules that it is about to import."""
     for part in PARTS:
-        imported = part.module in sys.modules
+        imported = _loaded(part.module)
         if (
             part.when is None
             or (part, imported) in _passed

@@ -32,9 +32,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from rota.sched.base import private_parts
 from rota.sched.apps.app import App
 from rota.sched.apps.several_apps import together
+from rota.sched.base import private_parts
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.durations import rfc3339, seconds, utc
 from rota.sched.base.errors import RotaError, UsageError

@@ -17,6 +17,12 @@ ENTRY_POINTS = "rota.stores"
 """The entry point group of stores. An entry point is named after the URL's scheme, and takes the URL."""
 _NEAR = {"postg": "postgresql", "pgsql": "postgresql", "mysql": "mysql", "mariadb": "mariadb", "sqlite": "sqlite"}
 """Parts of other programs' schemes, such as `jdbc:postgresql` and `mysql2`, each with Rota's scheme."""
+_COMING = {
+    **dict.fromkeys(("postgresql", "postgres"), "rota.sched.store.postgres.store"),
+    **dict.fromkeys(("mysql", "mariadb"), "pymysql aiomysql"),
+    "sqlite": "aiosqlite",
+}
+"""The modules that a store needs, but may not have imported yet."""
 
 
 def open_store(url: str) -> Store:
@@ -29,7 +35,7 @@ def open_store(url: str) -> Store:
     try:
         kind = find_plugin(ENTRY_POINTS, scheme)
     finally:  # a missing part may be why the import has failed
-        private_parts.check(*(("pymysql", "aiomysql") if scheme in {"mysql", "mariadb"} else ()))
+        private_parts.check(*_COMING.get(scheme, "").split())
     if kind is not None:
         store: Store = kind(url)
         return store

@@ -9,8 +9,8 @@ import sys
 from functools import cache
 from importlib import import_module
 from importlib.metadata import version
-from inspect import ismodule
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 from rota import App, BrokerClient, Client, UsageError
@@ -27,7 +27,21 @@ SETTINGS = Settings(store="postgresql:///nowhere", broker="amqp://127.0.0.1/")
 LISTED = {name for part in PARTS for name in re.findall(r"\w+", re.sub(r"\(.*?\)", "", part.names))}
 DOCUMENTED = {"_asdict", "_replace", "_fields", "_make", "_field_defaults", "_exit", "_mapping"}
 """Public in spite of the underscore: of named tuples, `os` and SQLAlchemy's rows."""
-OWN = {"_app", "_call", "_start", "_as_on_dead", "_attempt", "_begin", "_do", "_like", "_link", "_pools", "_recipe", "_returns", "_rows"}
+OWN = {
+    "_app",
+    "_call",
+    "_start",
+    "_as_on_dead",
+    "_attempt",
+    "_begin",
+    "_do",
+    "_like",
+    "_link",
+    "_pools",
+    "_recipe",
+    "_returns",
+    "_rows",
+}
 """Rota's own names, which one of its modules uses on the objects of another."""
 SELF = {"self", "cls", "super()", "type(self)"}
 PUBLIC_MODULES = [
@@ -76,7 +90,7 @@ def is_private(name):
 
 def is_module(package, name):
     """Whether `from package import name` gives a module."""
-    return name.islower() and ismodule(getattr(__import__(package, fromlist=[name]), name))
+    return type(getattr(__import__(package, fromlist=[name]), name)) is ModuleType
 
 
 def private_uses(source):
@@ -150,6 +164,7 @@ def test_the_source_uses_every_part_of_the_table():
 def test_the_library_has_the_part(part):
     if part.module == "django.utils.json" and version("django") < "6":
         pytest.skip("Django 6 has added it")
+    import_module("django.db.models")  # Django's modules import each other, and this one has to come first
     assert changed(part) == []
 
 
