@@ -54,9 +54,9 @@ down: python ## stop what `make up` started
 demo: python ## run real jobs for half a minute while processes are killed, without servers (STACK=servers: on Postgres and RabbitMQ)
 	@$(SERVICES) demo "$(STACK)"
 
-chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... STACK=embedded)
+chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... RABBITMQ=4 STACK=embedded)
 	@$(VENV)/python tests/chaos/$(if $(filter embedded,$(STACK)),embedded,run).py $(if $(SECONDS),--seconds $(SECONDS)) $(if $(JOBS),--jobs $(JOBS)) \
-	  $(if $(SEED),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS))
+	  $(if $(SEED),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(filter 4,$(RABBITMQ)),--rabbitmq4)
 
 fuzz: setup ## send hostile inputs to every interface while valid jobs run (N=10000 SEED=)
 	@$(VENV)/python tests/fuzz/run.py $(if $(N),-n $(N)) $(if $(SEED),--seed $(SEED))

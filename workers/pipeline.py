@@ -34,6 +34,7 @@ from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Superseded, Unreachable
 from rota.sched.base.ids import RunKey
 from rota.sched.broker import parked
+from rota.sched.broker.messages import PROBE
 from rota.sched.broker.topology import MAX_DELAY, queue_of
 from rota.sched.broker.work import decode
 from rota.sched.member.lifecycle import Backoff, set_within, tolerant, until_first
@@ -141,7 +142,8 @@ class Pipeline:
         while True:
             batch = await self._next_batch()
             try:
-                await self._begin(batch)
+                with self.stats.stalls.watch("begin", "unsettled", "it cannot begin runs"):
+                    await self._begin(batch)
             except Unreachable as error:
                 log.warning("%s messages are waiting for the store: %s", self.waiting, error)
                 await asyncio.sleep(backoff.pause())
@@ -158,8 +160,9 @@ class Pipeline:
             await self._filled.wait()
             batch = self._outbox[:BATCH]
             try:
-                await self._breakers.send(self.store, self.end_link)  # comes first, because the ends free slots
-                refused = await self._write(batch)
+                with self.stats.stalls.watch("end", "unsettled", "it cannot store the ends of runs"):
+                    await self._breakers.send(self.store, self.end_link)  # comes first, because the ends free slots
+                    refused = await self._write(batch)
             except Unreachable as error:  # some of the ends may have been stored anyway
                 log.warning("the ends of %s runs are waiting for the store: %s", len(batch), error)
                 for attempt, _ in batch:
@@ -182,7 +185,10 @@ class Pipeline:
         try:
             runs = decode(delivery.body)
         except Exception as error:  # noqa: BLE001 - an unreadable message must not stop the queue
-            parked.park(self.publisher, self.consumer, delivery, str(error))
+            if delivery.properties.type == PROBE:
+                self.consumer.ack(delivery)
+            else:
+                parked.park(self.publisher, self.consumer, delivery, str(error))
             return
         queue, now = queue_of(delivery.queue) or "", time.monotonic()
         bundle = Bundle(len(runs), len(runs)) if len(runs) > 1 else None

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Unreachable
+from rota.sched.broker.protocol import MOST_HELD
 from rota.sched.broker.topology import work_queue
 from rota.sched.member.lifecycle import set_within
 
@@ -38,6 +39,8 @@ log = logging.getLogger(__name__)
 
 WIDE = 1000
 """The largest prefetch, in runs. It is enough for two batches of the store."""
+RESERVE = 100
+"""The part of MOST_HELD that a growing prefetch leaves free, for messages that are on their way."""
 AHEAD_SECONDS = 0.4
 """A worker should hold the messages that will begin within this time. It adapts its prefetch if that is off by a factor of 4."""
 UNPACK_SECONDS = 1.0
@@ -121,6 +124,10 @@ class Prefetch:
             ):
                 least = max(2, math.ceil(least / size))  # so many bundles would have to be unpacked
             next_ = 1 if full else self.settings.prefetch or wanted(current, least, rate, size)
+            if next_ != current and not (full or self.settings.prefetch):
+                # The messages that the worker holds do not count towards the new prefetch, but towards the broker's limit.
+                promised = self.consumer.held + sum(self._current.values()) - current
+                next_ = max(least, min(next_, MOST_HELD - RESERVE - promised))
             if next_ != current:
                 self._current[queue] = next_
                 await self.consumer.resize(work_queue(queue), next_, priority=-1 if full else 0)

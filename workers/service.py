@@ -21,13 +21,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.apps.several_apps import picker, queues_of, rows_of
-from rota.sched.base.errors import RotaError, Superseded, Unreachable, UsageError
+from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable, UsageError
 from rota.sched.base.weights import parse_queues
 from rota.sched.broker import open_broker
 from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
-from rota.sched.member import monitor
+from rota.sched.member import broker_care, monitor
 from rota.sched.member.heartbeat import join
 from rota.sched.member.lifecycle import (
     enable_own_loggers,
@@ -286,11 +286,13 @@ class Worker:
         await tolerant(log, "cannot announce the handlers", self.announce(self._end_link, member))
 
     async def _broker_up(self) -> None:
-        for drift in await self._consumer.declare():
+        for drift in await self._declare_queues(shared=True):
             log.warning("broker: %s", drift)
-        for queue in self._queues:
-            if refusal := await self._consumer.declare_work_queue(queue):
-                log.warning("broker: %s", refusal)
+
+    async def _declare_queues(self, shared: bool) -> list[str]:  # noqa: FBT001 - as `keep_declared` calls it
+        """Declares the queues that this worker serves. Schedulers keep the `shared` ones, which are many. Returns the differences."""
+        drifts = await self._consumer.declare() if shared else []
+        return drifts + [drift for queue in self._queues if (drift := await self._consumer.declare_work_queue(queue))]
 
     async def _try_membership(self, stop: asyncio.Event) -> None:
         try:
@@ -349,12 +351,17 @@ class Worker:
                 self._watch_handlers(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
                 every(min(10.0, settings.longest_hold / 4), lambda: self._guard(pipeline)),
+                broker_care.keep_declared(self._consumer, settings, self._declare_queues, pipeline.messages.failed),
             )
             if stop.is_set():
                 await self._drain(pipeline)
                 await asyncio.to_thread(heart.stop)  # a heartbeat after leaving would look like a death
                 await self._end_link.run(store.leave(member, self._report(trust, pipeline, final=True)))
                 log.info("worker %s left", member)
+            elif any(half.done() and isinstance(half.exception(), StoreFault) for half in (beginning, ending)):
+                # Each membership may end like this before its first heartbeat, and nothing would show the cause.
+                last = store.beat(member, self._report(trust, pipeline), None)
+                await tolerant(log, "cannot report the failure", self._end_link.run(last))
         finally:
             await self._consumer.cancel()
             beginning.cancel()
@@ -471,16 +478,13 @@ class Worker:
     def _figures(self, trust: Trust, pipeline: Pipeline) -> Mapping[str, Any]:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
         coroutines = pipeline.executor.stuck_coroutines
-        problems = {
-            "lease": not trust.valid,
-            "broker": not (self._consumer.up and self._publisher.up),
-            "foreign_vhost": self._publisher.foreign,
-            "broker_blocked": self._publisher.blocked,
-            "unknown_handler": pipeline.unknown,
-            "stuck_threads": len(pipeline.executor.stuck) > coroutines or run_threads.stuck(PATIENCE),
-            "stuck_coroutines": coroutines,
-        }
-        self._stats.set("degraded", [name for name, present in problems.items() if present])
+        self._stats.report(
+            broker_care.problems(self._consumer, self._publisher),
+            lease=not trust.valid,
+            unknown_handler=pipeline.unknown,
+            stuck_threads=len(pipeline.executor.stuck) > coroutines or run_threads.stuck(PATIENCE),
+            stuck_coroutines=coroutines,
+        )
         self._stats.set("running", len(pipeline.running))
         self._stats.set("run_s", self._stats.run_seconds.copy())
         self._stats.set("held", self._consumer.held)

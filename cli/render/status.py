@@ -11,7 +11,6 @@ from rota.cli.render.output import cut, duration, when
 from rota.sched.base.ids import short
 from rota.sched.model.expect import overdue_text
 from rota.sched.store.common.overdue import LISTED
-from rota.sched.store.status import DEGRADED
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -61,7 +60,7 @@ def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, he
     height: the number of lines that fit. It limits what is listed, and of several problems, only the first ones are explained.
     """
     width = min(width, WIDTH)
-    why = [f"  {name}: {'; '.join(DEGRADED.get(name, ()))}" for name in view.degraded]
+    why = [f"  {name}: {'; '.join(view.problem(name))}" for name in view.degraded]
     if height:
         why = [line for each in why[:2] for line in wrap(each, width - 2, subsequent_indent="    ")]
     top = [_head(view), *(Text(line, "red") for line in why), *_totals(view, rates), *_troubles(view, width)]

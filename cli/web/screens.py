@@ -18,7 +18,6 @@ from rota.cli.web.run_lists import runs
 from rota.cli.web.trends import handlers, queues
 from rota.sched.base.durations import count_text, seconds
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
-from rota.sched.store.status import DEGRADED
 from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
@@ -48,7 +47,7 @@ async def now(desk: Desk, _: Query) -> Context:
         late.append(Bar(each["late_s"], f"{at}: {duration(each['late_s'])}"))
     return {
         "command": "rota status",
-        "troubles": [(word, *DEGRADED.get(word, ("", ""))) for word in status.degraded],
+        "troubles": [(word, *status.problem(word)) for word in status.degraded],
         "deaths": deaths,
         "ended": ended,
         "slowest": slowest,

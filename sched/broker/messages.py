@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import enum
 import logging
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 if TYPE_CHECKING:
@@ -107,10 +107,13 @@ class Depth:
 
     `messages` counts only messages that are ready. If a quorum queue has neither messages nor consumers, it has no unacknowledged
     messages either.
+
+    known: False if the queue has not answered. The numbers are 0 then, whatever it holds.
     """
 
     messages: int
     consumers: int
+    known: bool = field(default=True, compare=False)
 
 
 def notify(callback: Callable[[T], None], value: T) -> None:

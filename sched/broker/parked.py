@@ -129,6 +129,8 @@ def traced(exchange: str, routing_key: str, headers: Mapping[str, Any] | None) -
 
     Trusts Rota's headers only on messages from the exchange `rota.parked`, to which no one else publishes.
     """
+    if exchange == SUBMIT and routing_key in COMMANDS:
+        return COMMAND_QUEUE, f"it was sent while the queue {COMMAND_QUEUE} was missing or not bound"
     if exchange == SUBMIT:
         return COMMAND_QUEUE, f"it has the unknown routing key {routing_key!r}: use one of {', '.join(COMMANDS)}"
     if (queue := delayed_queue(routing_key)) is not None:
@@ -167,6 +169,8 @@ class Parked:
 async def parked(link: BrokerLink) -> AsyncGenerator[tuple[Parked, Callable[[], None]], None]:
     """Yields all parked messages, the oldest first, as `BrokerLink.first` does."""
     depth = await link.passive(PARKED)  # a limit, because replayed messages may be parked again meanwhile
+    if depth and not depth.known:
+        raise Unreachable(f"the queue {PARKED} does not answer: see `rabbitmqctl list_unresponsive_queues`")
     async with aclosing(link.first(PARKED, depth.messages if depth else 0)) as messages:
         async for got, remove in messages:
             yield _read(got), remove

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
     """Is awaited after each connect, and can declare exchanges and queues."""
     OnMessage = Callable[[Delivery], None]
 
+MOST_HELD = 1000
+"""Some providers end a connection that has more unacknowledged deliveries than this."""
+
 
 class Link(Protocol):
     """A connection that stays up until it is closed."""
@@ -70,6 +73,22 @@ class Knocking(Protocol):
 
     async def knock(self, queue: str) -> bool:
         """Returns whether a queue exists. May leave a message of the type PROBE in it."""
+
+
+@runtime_checkable
+class Reporting(Protocol):
+    """An optional part of a link, for a broker that can refuse or delay work while the connection is up."""
+
+    def problems(self) -> dict[str, str]:
+        """Returns the cause of each current problem, by its code in the status. Any thread may call this."""
+
+
+@runtime_checkable
+class Probing(Protocol):
+    """An optional part of a publisher, for a broker that gives `Depth(0, 0)` also for a queue that has failed."""
+
+    def probe(self, queue: str, done: Callable[[Publish], None]) -> None:
+        """Publishes a message of the type PROBE, which expires at once. Only a queue that works confirms it."""
 
 
 class Publisher(Link, Protocol):

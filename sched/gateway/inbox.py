@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.broker import parked
 from rota.sched.broker.messages import Publish
+from rota.sched.broker.protocol import MOST_HELD
 from rota.sched.member.lifecycle import Backoff
 
 if TYPE_CHECKING:
@@ -33,8 +34,8 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-BATCH = 500
-"""The prefetch, and so the size limit of a batch."""
+BATCH = MOST_HELD // 2
+"""The prefetch, and so the size limit of a batch. Two inboxes share a connection."""
 STOP_SECONDS = 10.0
 """The longest time that `stop` waits for the current batch."""
 

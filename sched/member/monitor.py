@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
+from rota.sched.base.stalls import STALLS
 from rota.sched.model.metrics import COUNTERS, upper
 from rota.sched.model.trends import DEAD, FAILED
 
@@ -111,7 +112,9 @@ def health(stats: Stats) -> dict[str, str]:
     if stats.blocked >= BLOCKED_SECONDS:
         found["/live"] = f"the event loop has been blocked for {stats.blocked:.0f} s: restart this process"
     if problems := [
-        each for each in stats.to_json().get("degraded", ["lease"]) if each in {"lease", "broker", "foreign_vhost"}
+        each
+        for each in stats.to_json().get("degraded", ["lease"])
+        if each in {"lease", "broker", "foreign_vhost", *STALLS}
     ]:
         found["/ready"] = f"not ready: {', '.join(problems)} (see rota status)"
     return found

@@ -111,6 +111,8 @@ class Settings:
     """Host names of the console, separated by commas. Only needed without a password, if the reverse proxy passes on the `Host`."""
     web_prefix: str = ""
     """Path at which a reverse proxy serves the console, such as `/rota`. Default: the proxy's header `X-Forwarded-Prefix`."""
+    broker_management: str = field(default="", repr=False)
+    """URL of RabbitMQ's management API for `rota doctor`, such as `https://mq.example.com`. Default: the broker's host and user."""
 
     def __post_init__(self) -> None:
         for each in fields(self):
@@ -179,7 +181,7 @@ class Settings:
             value[name] = list(value[name])
         for name in ("broker_password", "web_password", "web_read_password"):
             value[name] = "***" if value[name] else None
-        for name in ("store", "broker"):
+        for name in ("store", "broker", "broker_management"):
             value[name] = mask(value[name]) or None
         for name in ("app", "namespace", "metrics", "web_user_header", "web_prefix"):
             value[name] = value[name] or None

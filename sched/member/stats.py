@@ -6,6 +6,7 @@ minutes that rotate, so percentiles cover the last five to ten minutes. The cons
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 from collections import Counter, defaultdict
@@ -13,6 +14,7 @@ from copy import deepcopy
 from itertools import compress
 from typing import TYPE_CHECKING, Any, get_args
 
+from rota.sched.base.stalls import STALLS, Stalls
 from rota.sched.member.trends import Trends
 from rota.sched.model.metrics import COUNTERS, HOUR, Lag, Refusal, bucket
 from rota.sched.model.states import OUTCOMES
@@ -23,7 +25,10 @@ if TYPE_CHECKING:
     from rota.sched.model.attempts import Begun
 
 
+log = logging.getLogger(__name__)
+
 WINDOW = 300.0
+LONGEST_CAUSE = 600
 
 
 class Stats:
@@ -50,6 +55,8 @@ class Stats:
         """The mean length of recent runs, by queue. Schedulers choose the size of bundles by it."""
         self.trends = Trends()
         """The figures of each handler and queue. Only workers have any."""
+        self.stalls = Stalls()
+        """The calls of the store that keep failing."""
 
     def ended(self, outcome: str, n: int = 1) -> None:
         """Counts attempts by outcome, including those whose run continues (retry, snooze, release)."""
@@ -129,6 +136,17 @@ class Stats:
         """Sets a gauge to its current value."""
         with self._lock:
             self._values[name] = value
+
+    def report(self, causes: Mapping[str, str], **others: object) -> None:
+        """Sets the member's problems: those in `causes` and in `stalls`, and the `others` that are true. Logs new stalls."""
+        causes = {**causes, **self.stalls.current()}
+        with self._lock:
+            known = self._values.get("causes", {})
+            self._values["degraded"] = [*causes, *(name for name, present in others.items() if present)]
+            self._values["causes"] = {code: cause[:LONGEST_CAUSE] for code, cause in causes.items() if cause}
+        for code in STALLS:
+            if causes.get(code) and code not in known:
+                log.warning("stalled (%s): %s", code, causes[code])
 
     def totals(self) -> tuple[dict[str, Counter[str]], dict[str, Counter[int]]]:
         """Returns all counters and histograms since the start of the process. They never start over."""

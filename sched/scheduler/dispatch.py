@@ -131,7 +131,6 @@ class Dispatcher:
         self.unconfirmed = 0
         """The number of these runs."""
         self.watermark = Watermark()
-        self.unroutable: set[str] = set()
         self.numbers_back = False
 
     @property
@@ -234,18 +233,15 @@ class Dispatcher:
     def _settled(self, number: int, outcome: Publish) -> None:
         if self._closed or number not in self.outstanding:
             return
-        queue = self.outstanding[number][0].queue
         if outcome is Publish.CONFIRMED:
             runs = self.outstanding.pop(number)
             self.unconfirmed -= len(runs)
             self.watermark.confirm(*[run.dispatch for run in runs])
-            self.unroutable.discard(queue)
             self._confirmed.set()
             return
         self.stats.republished(outcome.value)
         if outcome is Publish.RETURNED:
-            self._declared.discard(queue)
-            self.unroutable.add(queue)
+            self._declared.discard(self.outstanding[number][0].queue)
         self._later(number)
 
     def _later(self, number: int) -> None:

@@ -5,6 +5,9 @@ the broker with passive declares, once a second for queues in use. Between two q
 
 The broker counts messages, and a message can be a bundle of runs. A scheduler assumes that the waiting messages are its own latest
 ones. If there are more, it counts one run for each of the others.
+
+RabbitMQ reports a queue whose leader is gone as one without messages and consumers. Taken for empty, its backlog would be published again.
+So a scheduler believes that a queue has become vacant only after the queue has confirmed a probe. Until then, its depth is unknown.
 """
 
 from __future__ import annotations
@@ -12,17 +15,23 @@ from __future__ import annotations
 import logging
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from rota.sched.base.ids import NAME
+from rota.sched.broker.messages import Publish
+from rota.sched.broker.protocol import Probing
 from rota.sched.broker.topology import PARKED, work_queue
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rota.sched.broker.messages import Depth
     from rota.sched.broker.protocol import Link
 
 log = logging.getLogger("rota.sched.scheduler.depths")  # users configure this name
+
+SILENT_SECONDS = 5.0
+"""For this long, the last known depth stands in for one that is unknown."""
 
 
 @dataclass(slots=True)
@@ -38,6 +47,21 @@ class _Queue:
     since: int = 0
     """The number of runs published since the last query."""
     known: bool = False
+    doubted: float | None = None
+    """The time of the first query that the queue may not have answered."""
+    probe: Literal["none", "sent", "confirmed"] = "none"
+
+    def believes(self, depth: Depth, *, proven: bool) -> bool:
+        """Whether an answer is the queue's own. `proven`: the queue has just shown that it works."""
+        vacant = self.empty and not self.consumers
+        return depth.known and bool(depth.messages or depth.consumers or vacant or proven)
+
+    def probed(self, outcome: Publish) -> None:
+        self.probe = "confirmed" if outcome in {Publish.CONFIRMED, Publish.NACKED} else "none"
+
+    @property
+    def silent(self) -> bool:
+        return self.doubted is not None and time.monotonic() - self.doubted >= SILENT_SECONDS
 
     @property
     def empty(self) -> bool:
@@ -107,23 +131,37 @@ class Depths:
         """
         everything = time.monotonic() >= self._all_at
         queried = [
-            (name, q, len(q.sizes))
+            (name, q, len(q.sizes), q.probe == "confirmed")
             for name, q in self._queues.items()
             if everything or (q.filling if filling else not q.empty)
         ]
-        names = [work_queue(name) for name, _, _ in queried] + [PARKED] * everything
+        names = [work_queue(name) for name, *_ in queried] + [PARKED] * everything
         depths = await link.depths(names) if names else []
-        for (_, q, before), depth in zip(queried, depths, strict=False):
-            q.known = True
+        probing = link if isinstance(link, Probing) else None
+        for (name, q, before, proven), depth in zip(queried, depths, strict=False):
+            q.probe = "none" if proven else q.probe
+            if depth is not None and not q.believes(depth, proven=proven or not probing):
+                q.known, q.doubted = False, q.doubted or time.monotonic()
+                if probing and q.probe == "none" and (depth.known or q.silent):  # a slow leader mostly answers soon
+                    q.probe = "sent"
+                    probing.probe(work_queue(name), q.probed)
+                continue
+            q.known, q.doubted = True, None
             q.ready, q.consumers = (depth.messages, depth.consumers) if depth else (0, 0)
             waiting, later = q.sizes[max(0, before - q.ready) : before], q.sizes[before:]
             q.runs, q.since, q.sizes = sum(waiting) + q.ready - len(waiting), sum(later), waiting + later
         if everything:
-            self.parked = depths[-1].messages if depths[-1] else 0
+            parked = depths[-1]
+            self.parked = 0 if parked is None else parked.messages if parked.known else self.parked
             self._all_at = time.monotonic() + self._pause
 
     def figures(self) -> dict[str, dict[str, Any]]:
         """Returns the depths for the member's row, where `rota status` reads them."""
         return {
-            name: {"ready": q.ready, "consumers": q.consumers, "capped": q.full} for name, q in self._queues.items()
+            name: {
+                "ready": None if q.silent else q.ready,
+                "consumers": None if q.silent else q.consumers,
+                "capped": q.full,
+            }
+            for name, q in self._queues.items()
         }

@@ -24,7 +24,7 @@ from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, DEAD, entrance, w
 from rota.sched.gateway.events import publish_events
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.gateway.old_queue import OldQueue
-from rota.sched.member import monitor
+from rota.sched.member import broker_care, monitor
 from rota.sched.member.heartbeat import Heartbeat, join
 from rota.sched.member.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
 from rota.sched.member.stats import Stats
@@ -171,6 +171,7 @@ class Scheduler:
                 every(settings.beat, self._sweep),
                 self._publish_events(member, dispatcher),
                 every(HOUSE_SECONDS, self._keep_house),
+                broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
                 *([self._waiters.run(dispatcher.pause)] if self._waiters else []),
             )
             if stop.is_set():
@@ -289,15 +290,11 @@ class Scheduler:
     def _figures(self, trust: Trust) -> Mapping[str, Any]:
         """Returns the metrics for the member's row. The heartbeat thread calls this as well."""
         dispatcher = self._dispatcher
-        problems = {
-            "lease": not trust.valid,
-            "broker": not self._publisher.up,
-            "foreign_vhost": self._publisher.foreign,
-            "broker_blocked": self._publisher.blocked,
-            "unroutable": dispatcher is not None and dispatcher.unroutable,
-            "numbers_back": dispatcher is not None and dispatcher.numbers_back,
-        }
-        self._stats.set("degraded", [name for name, present in problems.items() if present])
+        self._stats.report(
+            broker_care.problems(self._consumer, self._publisher),
+            lease=not trust.valid,
+            numbers_back=dispatcher is not None and dispatcher.numbers_back,
+        )
         self._stats.set("queues", self._depths.figures())
         self._stats.set("parked", self._depths.parked)
         self._stats.set("unconfirmed", dispatcher.unconfirmed if dispatcher else 0)

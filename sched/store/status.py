@@ -32,9 +32,25 @@ DEGRADED = {
         "RabbitMQ blocks publishers, so due jobs wait in the store",
         "clear its memory or disk alarm",
     ),
+    "broker_limit": (
+        "a limit of RabbitMQ refuses a member something that it needs",
+        "raise the limit, and the member goes on by itself",
+    ),
+    "broker_refuses": (
+        "RabbitMQ keeps rejecting a member's messages, so their runs wait",
+        "run `rota doctor`, which finds policies such as `max-length`",
+    ),
     "unroutable": (
-        "RabbitMQ returned messages because their queue was missing",
-        "schedulers declare the queue and publish again; find out who deleted it",
+        "RabbitMQ keeps returning a member's messages, so their runs wait",
+        "run `rota doctor` to see why the member cannot declare what is missing",
+    ),
+    "unconfirmed": (
+        "a queue does not answer, so the runs that need it wait",
+        "check RabbitMQ's nodes, and `rabbitmqctl list_unresponsive_queues`",
+    ),
+    "unsettled": (
+        "the store keeps failing a worker's calls, so the worker holds its messages",
+        "remove the cause, and the worker goes on by itself",
     ),
     "unknown_handler": (
         "a worker received runs of a handler that its app does not have",
@@ -92,6 +108,7 @@ class StatusView:
     limits: all limits, with the number of their active and held runs.
     hour: the last hour, minute by minute (`rota.sched.model.metrics.last_hour`).
     history: how long a day is kept (`keep_s`), the `oldest` day, and the days that are `late`.
+    causes: what a member has said about a code in `degraded`.
     """
 
     now: str
@@ -114,10 +131,16 @@ class StatusView:
     limits: list[Row] = field(default_factory=list)
     hour: list[Row] = field(default_factory=list)
     history: Row = field(default_factory=dict)
+    causes: dict[str, str] = field(default_factory=dict)
+
+    def problem(self, code: str) -> tuple[str, str]:
+        """The meaning of a code in `degraded`, with its cause if a member has named one, and the remedy."""
+        meaning, remedy = DEGRADED.get(code, ("a member reports this problem", "see its log"))
+        return f"{meaning} ({self.causes[code]})" if code in self.causes else meaning, remedy
 
     def to_json(self) -> Row:
         """The keys are the fields and `why`, which explains each code in `degraded`. `runs` also has the deprecated `buffered`."""
-        why = {word: "; ".join(DEGRADED.get(word, ())) for word in self.degraded}
+        why = {word: "; ".join(self.problem(word)) for word in self.degraded}
         runs = {**self.runs, "buffered": self.runs.get("held", 0)}
         return {**{f.name: getattr(self, f.name) for f in fields(self)}, "runs": runs, "why": why}
 
@@ -188,7 +211,13 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     )
     words = {word for figures in live for word in figures.get("degraded", [])}
     words |= {"handler_clash"} if any(clash.queues for clash in clashes) else set()
-    return replace(view, degraded=sorted({*words, *_degraded(view, due_s)}))
+    causes = {
+        code: f"{m['kind']} {m['id']}: {cause}"
+        for m in members
+        if m["state"] == "live"
+        for code, cause in m["stats"].get("causes", {}).items()
+    }
+    return replace(view, causes=causes, degraded=sorted({*words, *_degraded(view, due_s)}))
 
 
 def _member(row: Row, today: str) -> Row:

@@ -317,10 +317,8 @@ async def test_an_exception_in_a_subscribers_callback_ends_nothing(broker_url, c
 async def test_a_consumer_that_the_broker_has_dropped_notices_it_and_starts_again(broker_url):
     async with Pair(broker_url) as pair:
         got = await pair.collect(work_queue("mail"))
-        calls = pair.consumer._calls
-        await calls.call(
-            calls.raw.basic_cancel, consumer_tag=pair.consumer._tags[work_queue("mail")]
-        )  # without its knowledge
+        channel, tag, _ = pair.consumer._tags[work_queue("mail")]
+        await channel.calls.call(channel.calls.raw.basic_cancel, consumer_tag=tag)  # without its knowledge
         await pair.send("1")
         assert got == []
         await pair.consumer.check()

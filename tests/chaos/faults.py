@@ -15,6 +15,7 @@ import pika
 from pika.exceptions import AMQPError
 from plan import LEASE, QUEUES, Batch, Job
 from rota.sched.broker.work import decode
+from rules import Rules
 from servers.small_disk import SmallDiskPostgres
 
 if TYPE_CHECKING:
@@ -41,6 +42,8 @@ CUT_SECONDS = 1.5
 """Cut a connection after this many seconds if it transfers fewer bytes."""
 HELD = 6.0
 """Longest delay of a message in seconds. Some delays exceed the lease."""
+RULED = 8.0
+"""Longest time for which a limit or a policy is set, in seconds."""
 CLOCKS = ("+3600", "-3600", "+5", "-5", "+86400", "-600")
 """Offsets for wrong clocks in seconds."""
 
@@ -196,6 +199,16 @@ class Faults:
         self.world.stopping.wait(fault.amount * DOWN)
         node.start()
         hit.what = f"killed and restarted node {node.nodename} of the broker's cluster"
+
+    # A broker with rules.
+
+    def _delete(self, fault: Fault, hit: Hit) -> None:
+        self._aim(hit, RUNNING)
+        hit.what = Rules(self.world).delete(fault.pick)
+
+    def _rule(self, fault: Fault, hit: Hit) -> None:
+        self._aim(hit, RUNNING)
+        hit.what = Rules(self.world).impose(fault.pick, RULED * (0.3 + 0.7 * fault.amount))
 
     # Connections and messages.
 

@@ -29,7 +29,7 @@ handlers take more than that."""
 HOLD = (0.5, 2.5)
 """Shortest and longest duration of slow handlers in seconds."""
 
-Lane = Literal["kills", "stalls", "servers", "wire"]
+Lane = Literal["kills", "stalls", "servers", "wire", "rules"]
 """Faults in the same lane run one after another. Faults in different lanes overlap."""
 Sender = Literal["api", "amqp"]
 
@@ -66,9 +66,15 @@ KINDS = {
     "cut": Kind("wire", 16, {"careful_effect": 4, **WRITERS}),
     "duplicate": Kind("wire", 8, {"effect": 30}),
     "delay": Kind("wire", 6, {"effect": 20}),
+    "delete": Kind("rules", 20, {"effect": 10, "flaky_effect": 10, "careful_effect": 4}),
+    "rule": Kind("rules", 10, {"effect": 10, "flaky_effect": 10, "careful_effect": 4}),
 }
 
-USUAL = tuple(kind for kind in KINDS if kind not in {"cluster", "failover"})
+LOSING = ("delete", "rule")
+"""The kinds in which the broker loses messages. With them, members reconcile after `RECONCILE` seconds. That would hide a message that
+Rota loses by itself, so these kinds are optional."""
+RECONCILE = 10.0
+USUAL = tuple(kind for kind in KINDS if kind not in {"cluster", "failover", *LOSING})
 """The default kinds. `cluster` and `failover` are optional, because they install RabbitMQ 4 and Patroni, and run three nodes."""
 OF_ONE_SERVER = ("postgres", "disk_full", "cut")
 """The kinds that need a single Postgres, and so do not go with `failover`."""
@@ -136,7 +142,7 @@ def draw(seed: int, seconds: float, jobs: int, kinds: tuple[str, ...]) -> Plan:
     return Plan(
         seed,
         seconds,
-        _batches(seed, seconds, jobs, failover="failover" in kinds),
+        _batches(seed, seconds, jobs, failover="failover" in kinds or {*kinds} <= {*LOSING}),
         tuple(sorted(faults, key=lambda fault: fault.at)),
     )
 
@@ -186,7 +192,7 @@ IN_FAILOVERS = {
     **{name: share for name, share in HANDLERS.items() if name not in {"plain", "careful_effect", "portioned_effect"}},
     "slow_effect": 8,
 }
-"""The same for failovers. No handler kills its worker, so each restart counts, and none has a connection of its own to wait on."""
+"""The same for failovers, and for `LOSING` alone. No handler kills its worker, so each restart counts, and none has a connection of its own to wait on."""
 CANCELLED = 0.06
 """Share of the jobs that are cancelled."""
 EXPIRING = 0.04

@@ -21,7 +21,7 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     stale_writes_rejected   rejected writes of attempts that had lost their run
     recovery_p50_s, _max_s  seconds from a fault to the first effect of a run that it hit, including the handler's time
     bad_exits               unexpected exits of members
-    restarts                members that exited by themselves. With FAULTS=failover alone, any restart fails the run
+    restarts                members that exited by themselves. With only failover, delete and rule, any restart fails the run
     failovers               for each way to lose the primary (failover.py), the seconds until promotion and until recovery
 """
 
@@ -50,7 +50,7 @@ from app import service  # noqa: E402
 from batches import Batches  # noqa: E402
 from faults import Faults  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
-from plan import JOBS_PER_SECOND, KINDS, OF_ONE_SERVER, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
+from plan import JOBS_PER_SECOND, KINDS, LOSING, OF_ONE_SERVER, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
 from releases import Releases  # noqa: E402
 from rota import Client, Unreachable  # noqa: E402
@@ -356,13 +356,13 @@ def main() -> int:
     kinds = tuple(kind for kind in KINDS if kind in options.faults)
     progress = Progress(f"rota chaos, seed {options.seed}")
     try:
-        with signals.raised(), progress, open_world(progress, kinds) as world:
+        with signals.raised(), progress, open_world(progress, kinds, rabbitmq4=options.rabbitmq4) as world:
             plan = draw(options.seed, options.seconds, options.jobs, world.kinds)
             progress.log(f"seed {plan.seed}: {len(plan.faults)} faults in {plan.seconds:.0f} s")
             run = Run(world, plan, progress)
             figures = run.go()
             over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
-            restarted = kinds == ("failover",) and figures["restarts"]
+            restarted = {*kinds} <= {"failover", *LOSING} and figures["restarts"]
             bad = bool(restarted or figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
             problems = run.batches.problems()
             bad = bad or bool(problems)
@@ -393,12 +393,15 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=120.0, help="duration of the faults (default 120)")
     parser.add_argument("--jobs", type=int, help=f"number of one-off jobs (default {JOBS_PER_SECOND} per second)")
     parser.add_argument("--seed", type=int, help="seed for jobs and faults (default: random)")
-    parser.add_argument("--faults", default=",".join(USUAL), help="kinds of faults, separated by commas")
+    parser.add_argument(
+        "--faults", default=",".join(USUAL), help="kinds of faults, separated by commas; `usual` is the default ones"
+    )
+    parser.add_argument("--rabbitmq4", action="store_true", help="use RabbitMQ 4 as the single broker")
     parser.add_argument("--keep-logs", action="store_true", help="keep the members' logs even if nothing failed")
     options = parser.parse_args()
     if options.seconds < SHORTEST:
         parser.error(f"--seconds {options.seconds:g} is too short for all kinds of faults: use at least {SHORTEST}")
-    options.faults = options.faults.split(",")
+    options.faults = options.faults.replace("usual", ",".join(USUAL)).split(",")
     if unknown := set(options.faults) - set(KINDS):
         parser.error(f"unknown faults {', '.join(sorted(unknown))}: choose from {', '.join(KINDS)}")
     if "failover" in options.faults and (clash := set(options.faults) & set(OF_ONE_SERVER)):

@@ -23,13 +23,14 @@ from app import prepare
 from batch_app import TABLES
 from crew import Crew, kill_leftovers
 from failover import Failovers
-from plan import ACK_TIMEOUT
+from plan import ACK_TIMEOUT, LOSING, RECONCILE
 from proxy import Proxy
 from servers import Missing, NotReady, Postgres, RabbitMQ, signals
 from servers.cluster import Cluster
 from servers.instance import remove
 from servers.patroni import Patroni
 from servers.process import wait_until
+from servers.rabbitmq4 import RabbitMQ4
 from servers.small_disk import SmallDiskPostgres
 
 if TYPE_CHECKING:
@@ -81,7 +82,7 @@ class Database:
 class World:
     """The servers, their proxies, and the members. Create it with `open_world`."""
 
-    def __init__(self, folder: Path, progress: Progress, kinds: tuple[str, ...]) -> None:
+    def __init__(self, folder: Path, progress: Progress, kinds: tuple[str, ...], *, rabbitmq4: bool) -> None:
         self.progress = progress
         self.kinds = kinds
         self.postgres = (SmallDiskPostgres if "disk_full" in kinds else Postgres)(folder / "postgres")
@@ -93,7 +94,7 @@ class World:
             self.rabbitmq = cluster = _cluster(folder)
             self.nodes = [*cluster.nodes]
         else:
-            self.rabbitmq = single = RabbitMQ(folder / "rabbitmq", **IMPATIENT)
+            self.rabbitmq = single = _node4(folder) if rabbitmq4 else RabbitMQ(folder / "rabbitmq", **IMPATIENT)
             self.nodes = [single]
         self.logs = folder / "log"
         self.kept_logs = FOLDER / f"log-{folder.name}"
@@ -114,6 +115,8 @@ class World:
         all_nodes = ";".join(node.url for node in self.nodes)
         self.crew = Crew(self.store_url, all_nodes if self.failovers else self.broker_url, self.logs, self.database)
         stack.callback(self.crew.end)
+        if {*LOSING} & {*self.kinds}:
+            self.crew.env["ROTA_RECONCILE_AFTER"] = str(RECONCILE)
         self.crew.rota("migrate")
         self.crew.rota("access", "allow", "*", "change,redrive")
         prepare(own_url)
@@ -193,7 +196,7 @@ class World:
 
 
 @contextmanager
-def open_world(progress: Progress, kinds: tuple[str, ...]) -> Iterator[World]:
+def open_world(progress: Progress, kinds: tuple[str, ...], *, rabbitmq4: bool = False) -> Iterator[World]:
     """Start a world for these kinds of faults. Stop and remove it at the end, also after a signal.
 
     Raises `Missing` if a server cannot be installed. Faults that are impossible on this machine are logged and removed from
@@ -206,7 +209,7 @@ def open_world(progress: Progress, kinds: tuple[str, ...]) -> Iterator[World]:
     stack = ExitStack()
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        world = World(folder, progress, kinds)
+        world = World(folder, progress, kinds, rabbitmq4=rabbitmq4)
         try:
             world.start(stack)
             yield world
@@ -234,8 +237,13 @@ def _sweep() -> None:
             kill_leftovers(folder / "log")
             for server in (SmallDiskPostgres(folder / "postgres"), RabbitMQ(folder / "rabbitmq"), _cluster(folder)):
                 server.destroy()
+            _node4(folder).destroy()
             Patroni(folder / "patroni").destroy()
             remove(folder)
+
+
+def _node4(folder: Path) -> RabbitMQ4:
+    return RabbitMQ4(RABBITMQ4, f"chaos-{folder.name}", **IMPATIENT)
 
 
 def _cluster(folder: Path) -> Cluster:

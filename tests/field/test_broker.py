@@ -126,7 +126,7 @@ def test_brk_03_brk_07_a_deleted_queue_is_declared_again_by_its_worker_or_its_sc
 
 
 def test_brk_04_an_alarm_of_the_broker_delays_ticks_but_loses_none(node, node_url, store_url, tmp_path):
-    """Without `self._publisher.blocked` in `_figures` (sched/scheduler/service.py), the status does not show the alarm."""
+    """Without `link.blocked` in `problems` (sched/member/broker_care.py), the status does not show the alarm."""
     with fleet_on(store_url, node_url, tmp_path) as fleet:
         fleet.start("scheduler")
         fleet.start("worker")

@@ -119,8 +119,30 @@ def test_policies_that_drop_messages_are_reported_with_their_queues(checked_poli
     (check,) = checked_policies()
     assert (check.state, check.text) == (
         "warning",
-        "policy policy sets expires 600000, max-length 10 for rota.commands",
+        "policy policy sets expires 600000, max-length 10, overflow drop-head for rota.commands",
     )
+
+
+def test_a_setting_names_the_management_api(store_url, broker_url, services, management):
+    def checks(url):
+        settings = Settings(store=store_url, broker=broker_url, broker_management=url)
+        assert urlsplit(url).password not in (
+            urlsplit(settings.to_json()["broker_management"]).password,
+            *repr(settings).split(),
+        )
+        return [check for check in examine(settings) if check.name == "policies"]
+
+    set_policy(management, broker_url, "^rota.delay", **{"dead-letter-routing-key": "failed"})
+    exchanges = {"pattern": "^rota.jobs$", "apply-to": "exchanges", "definition": {"alternate-exchange": "rest"}}
+    management.request("PUT", f"/api/policies{urlsplit(broker_url).path}/rest", exchanges)
+    ladder, jobs = sorted(checks(services.management), key=lambda check: check.text)
+    assert "dead-letter-routing-key failed for rota.delay.v1.00 and 17 more" in ladder.text
+    assert ladder.remedy.startswith("retries lose their route")
+    assert (jobs.state, jobs.text) == ("warning", "policy rest sets alternate-exchange rest for rota.jobs")
+    api = urlsplit(services.management)
+    for wrong, text in (("http", "it answered 401"), ("amqp", "give a URL such as https://")):
+        (check,) = checks(f"{wrong}://nobody:secret@{api.hostname}:{api.port}")
+        assert (check.state, text in check.text, "secret" in check.text) == ("warning", True, False)
 
 
 def test_policies_are_not_checked_if_the_management_api_does_not_answer(checked_policies, monkeypatch):

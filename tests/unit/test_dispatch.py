@@ -13,7 +13,6 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.attempts import Dispatch
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
-from rota.sched.scheduler.service import Scheduler
 from rota.sched.store.values import Claimed, Fired
 
 from tests.conftest import BOUND
@@ -76,29 +75,11 @@ async def test_messages_without_a_confirm_are_published_again(outcome):
     assert [m.message_id for m in publisher.published] == ["5", "5"]
 
 
-def degraded(dispatcher):
-    """The faults that a scheduler with this dispatcher reports in its member row."""
-    service = SimpleNamespace(
-        _publisher=dispatcher.publisher,
-        _dispatcher=dispatcher,
-        _depths=Depths(1),
-        _stats=dispatcher.stats,
-    )
-    return Scheduler._figures(service, VALID)["degraded"]
-
-
-@pytest.mark.parametrize(
-    ("outcome", "faults"), [(Publish.RETURNED, ["unroutable"]), (Publish.NACKED, []), (Publish.UNKNOWN, [])]
-)
-async def test_unconfirmed_messages_are_counted_and_a_missing_queue_is_reported(outcome, faults):
+@pytest.mark.parametrize("outcome", [Publish.RETURNED, Publish.NACKED, Publish.UNKNOWN])
+async def test_unconfirmed_messages_are_counted(outcome):
     dispatcher, publisher = await claimed(5, 6)
     publisher.answer(outcome)
-    assert degraded(dispatcher) == faults
     assert dispatcher.stats.to_json()["republished"] == {outcome.value: 2}
-    dispatcher.publish_again()
-    await dispatcher.round()
-    publisher.answer(Publish.CONFIRMED)
-    assert degraded(dispatcher) == []
 
 
 async def test_a_claim_without_an_answer_ends_the_pipeline():

@@ -1,7 +1,7 @@
 """Queue depths: the broker's last answer plus the messages published since."""
 
-from types import SimpleNamespace
-
+from rota.sched.broker.messages import Depth, Publish
+from rota.sched.scheduler import queue_depths
 from rota.sched.scheduler.queue_depths import Depths
 
 
@@ -13,7 +13,7 @@ class Broker:
     async def depths(self, queues):
         self.queried.append(sorted(queue.rpartition(".")[2] for queue in queues))
         names = [queue.rpartition(".")[2] for queue in queues]
-        return [SimpleNamespace(messages=self.ready.get(name, 0), consumers=1) for name in names]
+        return [Depth(self.ready.get(name, 0), 1) for name in names]
 
 
 async def test_only_queues_in_use_are_queried_between_two_full_rounds():
@@ -43,6 +43,31 @@ async def test_messages_published_during_a_query_count_until_the_next_answer():
     await depths.refresh(Slow(mail=1))
     assert depths.closed == {"mail"}
     assert depths.empty == []
+
+
+async def test_a_queue_without_a_leader_is_unknown_until_it_confirms_a_probe(monkeypatch):
+    class Failing:
+        depth, probes = Depth(5, 0), ()
+
+        async def depths(self, queues):
+            return [self.depth for _ in queues]
+
+        def probe(self, _queue, done):
+            self.probes += (done,)
+
+    depths, broker = Depths(pause=0), Failing()
+    depths.know({"mail": 5})
+    await depths.refresh(broker)
+    broker.depth = Depth(0, 0)
+    for _ in range(3):
+        await depths.refresh(broker)
+    assert (depths.empty, depths.closed, len(broker.probes)) == ([], {"mail"}, 1)
+    monkeypatch.setattr(queue_depths, "SILENT_SECONDS", 0.0)
+    assert depths.figures()["mail"] == {"ready": None, "consumers": None, "capped": True}
+    broker.probes[0](Publish.CONFIRMED)
+    for _ in range(3):
+        await depths.refresh(broker)
+    assert (depths.empty, depths.closed, len(broker.probes)) == (["mail"], set(), 1)
 
 
 async def test_an_invalid_queue_name_is_logged_once(caplog):

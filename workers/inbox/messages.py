@@ -45,6 +45,8 @@ class Messages:
     def __post_init__(self) -> None:
         self.deferring: set[DeliveredRun] = set()
         """Runs whose new message is not confirmed yet."""
+        self.failed = asyncio.Event()
+        """Set when such a message may have failed for want of a queue or an exchange."""
 
     def owns(self, delivered: DeliveredRun) -> bool:
         """Whether the delivery is still assigned to this worker. Otherwise the broker delivers the message again."""
@@ -97,6 +99,8 @@ class Messages:
     def _deferred(self, delivered: DeliveredRun, seconds: float | None, outcome: Publish) -> None:
         if outcome is not Publish.CONFIRMED and self.owns(delivered):
             self.stats.republished(outcome.value)
+            if outcome is not Publish.NACKED:
+                self.failed.set()
             asyncio.get_running_loop().call_later(1.0, self.defer, delivered, seconds)
             return
         self.deferring.discard(delivered)

@@ -19,7 +19,6 @@ from rota.sched.base.ids import NAME
 from rota.sched.base.version import __version__
 from rota.sched.member.heartbeat import clock_offset
 from rota.sched.store import open_store
-from rota.sched.store.status import DEGRADED, StatusView
 from rota.sched.store.views import Check, Row
 from rota.sched.timing.zones import zone_source
 
@@ -28,6 +27,7 @@ if TYPE_CHECKING:
     from types import UnionType
 
     from rota.sched.member.settings import Settings
+    from rota.sched.store.status import StatusView
 
 
 @command(
@@ -124,7 +124,7 @@ def _members(status: StatusView) -> Iterator[Check]:
         )
     for problem in status.degraded:
         if problem not in {"parked", "history_late", "handler_clash"}:  # other checks report these in detail
-            yield Check(problem, "failed", *DEGRADED.get(problem, ("a member reports this problem", "see its log")))
+            yield Check(problem, "failed", *status.problem(problem))
 
 
 # Hosts.

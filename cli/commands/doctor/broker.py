@@ -16,9 +16,9 @@ from rota.sched.base.urls import parse_broker
 from rota.sched.broker import parked
 from rota.sched.broker.rabbitmq import Publisher
 from rota.sched.broker.rabbitmq.channel import ChannelGone, Got
-from rota.sched.broker.rabbitmq.declare import LIMIT_REMEDY, at_queue_limit
+from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.rabbitmq.owner import take_over
-from rota.sched.broker.rabbitmq.policies import dropping_policies
+from rota.sched.broker.rabbitmq.policies import find_policies
 from rota.sched.broker.rabbitmq.probe import leads_somewhere, probe, supported
 from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, OWN, PARKED, work_queue
 from rota.sched.broker.work import decode
@@ -54,12 +54,12 @@ async def check_broker(
         async for check in _until_alarm(publisher, _broker_checks(publisher, queues)):
             checks.append(check)  # noqa: PERF401 - keeps the checks before an error
     except RotaError as error:
-        explained = isinstance(error, Refused) or at_queue_limit(error)
+        explained = isinstance(error, Refused) or reached(error)
         remedy = "see the message" if explained else "check that RabbitMQ is running, and check ROTA_BROKER"
         checks.append(Check("broker", "failed", str(error), remedy))
     finally:
         await publisher.close()
-    return [*checks, *_policies(settings.broker)], highest
+    return [*checks, *_policies(settings)], highest
 
 
 async def _until_alarm(publisher: Publisher, checks: AsyncIterator[Check]) -> AsyncIterator[Check]:
@@ -91,9 +91,11 @@ async def _broker_checks(publisher: Publisher, queues: list[str]) -> AsyncIterat
     text = f"{publisher.server}, {publisher.address.place}"
     yield Check("broker", "ok" if supported(publisher) else "failed", text, "Rota needs RabbitMQ 3.10 or later")
     fault = await probe(publisher)
-    if at_queue_limit(fault):
-        text = f"{publisher.address.place} is at its queue limit, so further members and queues will fail: {fault}"
-        yield Check("queue limit", "failed", text, LIMIT_REMEDY)
+    if error := reached(fault):
+        text = (
+            f"{publisher.address.place} is at its {error.limit.name}, so further members and queues will fail: {fault}"
+        )
+        yield Check(error.limit.name, "failed", text, error.limit.remedy)
     elif fault:
         yield Check("dead-lettering", "warning", fault, "without it, a broker crash can delay retries")
     if not await leads_somewhere(publisher, DEAD):
@@ -114,7 +116,10 @@ async def _queue_checks(publisher: Publisher, queues: list[str]) -> AsyncIterato
     """Checks for messages that are waiting although they should not."""
     for queue in queues:
         depth = await publisher.passive(work_queue(queue))
-        if depth and depth.messages and not depth.consumers:
+        if depth and not depth.known:
+            remedy = "check RabbitMQ's nodes, and `rabbitmqctl list_unresponsive_queues`"
+            yield Check("queues", "failed", f"queue {queue} does not answer", remedy)
+        elif depth and depth.messages and not depth.consumers:
             text = f"queue {queue} has {count_text(depth.messages, 'message')} but no consumer"
             yield Check("consumers", "failed", text, f"start `rota worker --queue {queue}`")
     for name in (DEAD, COMMAND_QUEUE):
@@ -145,20 +150,23 @@ async def _first(publisher: Publisher, queue: str) -> list[Got]:
         return []
 
 
-def _policies(url: str) -> Iterator[Check]:
-    """Checks for policies that delete queues or messages of Rota."""
+def _policies(settings: Settings) -> Iterator[Check]:
+    """Checks for policies that change what the queues and exchanges of Rota do."""
     try:
-        policies = dropping_policies(parse_broker(url))
-    except Unreachable as error:
-        yield Check("policies", "ok", f"not checked: {error}")
+        address = parse_broker(settings.broker, settings.namespace)
+        policies = find_policies(address, settings.broker_management, settings.ack_timeout)
+    except (Unreachable, UsageError) as error:
+        if settings.broker_management:
+            remedy = "check ROTA_BROKER_MANAGEMENT, and that its user has the tag `management`"
+            yield Check("policies", "warning", f"not checked: {error}", remedy)
+        else:
+            yield Check("policies", "ok", f"not checked: {error}. ROTA_BROKER_MANAGEMENT takes another URL")
         return
     for policy in policies:
-        settings = ", ".join(f"{name} {value}" for name, value in policy.settings.items())
+        values = ", ".join(f"{name} {value}" for name, value in policy.settings.items())
         first, *more = policy.queues
-        text = f"policy {policy.name} sets {settings} for {first}" + (
-            f" and {count_text(len(more), 'other queue')}" if more else ""
-        )
-        remedy = f"this can make RabbitMQ drop messages: exclude queues that begin with {OWN!r} from its pattern"
+        text = f"policy {policy.name} sets {values} for {first}" + (f" and {len(more)} more" if more else "")
+        remedy = f"{'; '.join(policy.effects)}: exclude names that begin with {OWN!r} from its pattern"
         yield Check("policies", "warning", text, remedy, policy.settings)
     if not policies:
-        yield Check("policies", "ok", "no policy limits or expires the queues of Rota")
+        yield Check("policies", "ok", "no policy changes what the queues of Rota do")

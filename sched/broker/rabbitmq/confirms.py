@@ -1,4 +1,4 @@
-"""Matches the broker's confirms with publishes. Pure.
+"""Matches the broker's confirms with publishes.
 
 The broker numbers the publishes of a channel from 1, and the client has to count along. A confirm covers one number, or all
 numbers up to it. The broker sends a returned message back before it confirms it.
@@ -7,6 +7,7 @@ numbers up to it. The broker sends a returned message back before it confirms it
 from __future__ import annotations
 
 from collections import Counter
+from time import monotonic
 from typing import TYPE_CHECKING
 
 from rota.sched.broker.messages import Publish, notify
@@ -23,12 +24,14 @@ Key = tuple[str, str, str]
 class Confirms:
     """Tracks the unconfirmed publishes of one channel. Reports the outcome of each exactly once."""
 
-    __slots__ = ("_pending", "_returned", "published")
+    __slots__ = ("_pending", "_refused", "_returned", "published")
 
-    def __init__(self) -> None:
+    def __init__(self, refused: Callable[[Outgoing, Publish], None] = lambda *_: None) -> None:
+        self._refused = refused
+        """Hears of each message that the broker has returned or rejected."""
         self.published = 0
         """The number of the last publish."""
-        self._pending: dict[int, tuple[Outgoing, Callable[[Publish], None]]] = {}
+        self._pending: dict[int, tuple[Outgoing, Callable[[Publish], None], float]] = {}
         self._returned: Counter[Key] = Counter()
 
     def __len__(self) -> int:
@@ -41,7 +44,13 @@ class Confirms:
 
     def add(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
         self.published += 1
-        self._pending[self.published] = (message, done)
+        self._pending[self.published] = (message, done, monotonic())
+
+    def overdue(self, seconds: float) -> Outgoing | None:
+        """The oldest message, if it has been waiting for its outcome for this long. Any thread may call this."""
+        for message, _, sent in self._pending.copy().values():
+            return message if monotonic() - sent >= seconds else None
+        return None
 
     def returned(self, key: Key) -> None:
         """Records a message that the broker has returned. Its confirm follows."""
@@ -56,13 +65,16 @@ class Confirms:
         for each in range(self.settled_through + 1 if multiple else last, last + 1):
             entry = self._pending.pop(each, None)
             if entry is not None:
-                notify(entry[1], self._outcome(entry[0], acked=acked))
+                outcome = self._outcome(entry[0], acked=acked)
+                if outcome is not Publish.CONFIRMED:
+                    self._refused(entry[0], outcome)
+                notify(entry[1], outcome)
 
     def abandon(self) -> None:
         """Reports all open publishes as UNKNOWN, in order, because the channel has closed."""
         pending, self._pending = self._pending, {}
         self._returned.clear()
-        for _, done in pending.values():
+        for _, done, _ in pending.values():
             notify(done, Publish.UNKNOWN)
 
     def _outcome(self, message: Outgoing, *, acked: bool) -> Publish:

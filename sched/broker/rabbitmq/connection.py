@@ -8,12 +8,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
+import uuid
 from typing import TYPE_CHECKING, Any, ParamSpec
 
 import pika
 from pika import exceptions, spec
 from pika.adapters.asyncio_connection import AsyncioConnection
 from rota.sched.base.errors import Unreachable
+from rota.sched.broker.rabbitmq.limits import LimitReached, reached
 from rota.sched.broker.rabbitmq.namespace import Namespace
 
 if TYPE_CHECKING:
@@ -88,6 +90,7 @@ class Wire(AsyncioConnection):
         self.reason: str | None = None
         self.node = 0
         """The number of its host in the URL."""
+        self.id = uuid.uuid4()
         self._aborted = False
         super().__init__(parameters, custom_ioloop=self._loop, **callbacks)
 
@@ -120,8 +123,8 @@ class Wire(AsyncioConnection):
 async def connect(address: BrokerAddress, name: str, first: int = 0) -> Wire:
     """Opens a connection to the first host that accepts it, from the one with the number `first` on.
 
-    `name` identifies it in RabbitMQ's management tools. Raises LoginRefused if the broker rejects the user, password or vhost, and
-    Unreachable for any other failure or a timeout.
+    `name` identifies it in RabbitMQ's management tools. Raises LoginRefused if the broker rejects the user, password or vhost,
+    LimitReached if it has too many connections, and Unreachable for any other failure or a timeout.
     """
     failures: list[Unreachable] = []
     for number, node in enumerate(address.nodes(first), first):
@@ -133,7 +136,8 @@ async def connect(address: BrokerAddress, name: str, first: int = 0) -> Wire:
             wire.node = number % (len(address.others) + 1)
             return wire
     # A node that is starting or stopping can look as if it refused the login, so a refusal counts only if no node accepts.
-    raise next((error for error in failures if isinstance(error, LoginRefused)), failures[-1])
+    telling = (error for kind in (LimitReached, LoginRefused) for error in failures if isinstance(error, kind))
+    raise next(telling, failures[-1])
 
 
 async def _connect(address: BrokerAddress, name: str) -> Wire:
@@ -178,6 +182,8 @@ def _unreachable(address: BrokerAddress, error: BaseException | None) -> Unreach
         exceptions.ProbableAccessDeniedError,
         exceptions.AuthenticationError,
     )
+    if limit := reached(_root_cause(error)):
+        return limit
     if isinstance(error, refused):
         return LoginRefused(
             f"the broker {address.masked} rejects user {address.user!r} or vhost {address.vhost!r}: "

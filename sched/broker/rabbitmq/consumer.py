@@ -4,6 +4,8 @@ A delivery tag is valid only on its own channel, and RabbitMQ closes a channel t
 of the connection is an **epoch**, and each delivery records its epoch. The consumer ignores deliveries that are settled in a
 later epoch, because the broker has already requeued their messages.
 
+Brokers limit the consumers of a channel, so a connection may have several. If one of them closes, the epoch ends for all.
+
 If the server cancels a consumer, the link connects again. That happens after the ack timeout of RabbitMQ 4.3, or if the queue is
 deleted. Without the new connection, a late ack would revive a consumer on 4.3 that pika no longer knows.
 """
@@ -13,14 +15,20 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.broker.messages import Delivery
+from rota.sched.broker.protocol import MOST_HELD
+from rota.sched.broker.rabbitmq import limits
 from rota.sched.broker.rabbitmq.acks import AckWindow
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.connection import guarded
 from rota.sched.broker.rabbitmq.link import BrokerLink
+from rota.sched.broker.rabbitmq.owner import claim
+from rota.sched.broker.topology import work_queue
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -30,7 +38,36 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+PER_CHANNEL = 10
+"""The consumers of one channel, until the broker asks for another number."""
 _BOUND = {"x-max-length": 10_000}
+_TAGS = 2**48
+"""A delivery's tag is the number of its channel times this, plus the broker's tag."""
+
+
+@dataclass(eq=False)
+class _Channel:
+    calls: Calls
+    number: int
+    consumers: int = 0
+    window: AckWindow = field(default_factory=AckWindow)
+
+
+class _Begun(NamedTuple):
+    """A consumer in the broker. `terms` are its prefetch and its priority."""
+
+    channel: _Channel
+    tag: str
+    terms: tuple[int, int]
+
+
+@dataclass(eq=False)
+class _Subscription:
+    exchange: str
+    on_message: OnMessage
+    keys: Sequence[str]
+    queue: str = ""
+    """Its queue in this epoch."""
 
 
 class _Queue(NamedTuple):
@@ -50,22 +87,26 @@ class Consumer(BrokerLink):
         self.epoch = 0
         self._begun = 0
         self._queues: dict[str, _Queue] = {}
-        self._subscriptions: list[tuple[str, OnMessage, Sequence[str]]] = []
-        self._tags: dict[str, str] = {}
-        self._calls: Calls | None = None
-        self._window = AckWindow()
+        self._subscriptions: list[_Subscription] = []
+        self._tags: dict[str, _Begun] = {}
+        self._channels: list[_Channel] = []
+        """Empty between two epochs."""
+        self._per_channel: int | None = None
+        """The broker's limit, once it has named it."""
+        self._few_channels = False
+        self._most_held = math.inf
         self._flushing = False
         self._changing = asyncio.Lock()
 
     @property
     def held(self) -> int:
-        return len(self._window)
+        return sum(len(channel.window) for channel in self._channels)
 
     async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
         """Consumes a queue, also after reconnects, until `cancel`.
 
         queue: the broker's name of the queue. Declare it in `on_up`. If it does not exist, the epoch ends and the link tries
-            again.
+            again. If a limit has refused it, the other queues go on, and this one begins once it is declared.
         prefetch: the most unacknowledged deliveries at a time.
 
         Raises UsageError if the queue is already being consumed.
@@ -81,8 +122,14 @@ class Consumer(BrokerLink):
         if known is None or (known.prefetch, known.priority) == (prefetch, priority):
             return
         self._queues[queue] = known._replace(prefetch=prefetch, priority=priority)
-        await self._stop(queue)
-        await self._begin(queue)
+        if queue not in self._tags or self._tags[queue].terms != self._terms(queue):
+            await self._stop(queue)
+            await self._begin(queue)
+
+    async def declare_work_queue(self, queue: str) -> str | None:
+        difference = await super().declare_work_queue(queue)
+        await self._begin(work_queue(queue))
+        return difference
 
     async def subscribe(self, exchange: str, on_message: OnMessage, keys: Sequence[str] = ("",)) -> None:
         """Receives the messages of an exchange, also after reconnects. `keys` are the binding keys for a topic exchange.
@@ -90,10 +137,10 @@ class Consumer(BrokerLink):
         While the connection is down, messages are missed. So are the oldest ones if more than 10,000 wait. These deliveries have
         the tag 0 and need no ack.
         """
-        self._subscriptions.append((exchange, on_message, keys))
-        if self._calls is not None:
+        self._subscriptions.append(subscription := _Subscription(exchange, on_message, keys))
+        if self._channels:
             with contextlib.suppress(ChannelGone, Unreachable):
-                await self._listen(self._calls, exchange, on_message, keys)
+                await self._listen(subscription)
 
     async def cancel(self, queue: str | None = None) -> None:
         """Stops consuming a queue, or all queues. Current deliveries can still be settled. Subscriptions continue."""
@@ -109,7 +156,7 @@ class Consumer(BrokerLink):
         """
         async with self._changing:
             for queue in list(self._tags):
-                depth = await self.passive(queue)
+                (depth,) = await self.depths([queue])
                 if depth is not None and depth.messages and not depth.consumers:
                     self._give_up(self.wire, f"the broker has forgotten the consumer of {queue}")
                     return
@@ -119,7 +166,8 @@ class Consumer(BrokerLink):
 
         Returns False if the delivery belongs to an earlier epoch or was already settled.
         """
-        if delivery.epoch != self.epoch or not self._window.settle(delivery.tag):
+        channel = self._channel_of(delivery)
+        if channel is None or not channel.window.settle(delivery.tag % _TAGS):
             return False
         if not self._flushing:
             self._flushing = True
@@ -134,88 +182,153 @@ class Consumer(BrokerLink):
         """Dead-letters a delivery with the reason `rejected`. Returns False in the same cases as `ack`."""
         return self._drop(delivery, requeue=False)
 
+    def _channel_of(self, delivery: Delivery) -> _Channel | None:
+        return self._channels[delivery.tag // _TAGS] if self._channels and delivery.epoch == self.epoch else None
+
     def _drop(self, delivery: Delivery, *, requeue: bool) -> bool:
-        calls = self._calls
-        if calls is None or not calls.raw.is_open:
+        channel, tag = self._channel_of(delivery), delivery.tag % _TAGS
+        if channel is None or not channel.calls.raw.is_open or not channel.window.drop(tag):
             return False
-        if delivery.epoch != self.epoch or not self._window.drop(delivery.tag):
-            return False
-        calls.raw.basic_nack(delivery.tag, requeue=requeue)
+        channel.calls.raw.basic_nack(tag, requeue=requeue)
         return True
 
     def _flush(self) -> None:
         self._flushing = False
-        if self._calls is not None and self._calls.raw.is_open:
-            for tag, multiple in self._window.flush():
-                self._calls.raw.basic_ack(tag, multiple=multiple)
+        for channel in self._channels:
+            for tag, multiple in channel.window.flush() if channel.calls.raw.is_open else ():
+                channel.calls.raw.basic_ack(tag, multiple=multiple)
+
+    # Channels, and the broker's limits.
 
     async def _open(self, wire: Wire) -> None:
+        first = await self._new_channel(wire, 0)
+        self.epoch += 1
+        self._channels, self._tags = [first], {}
+        for subscription in list(self._subscriptions):
+            await self._listen(subscription)
+        for queue in list(self._queues):
+            await self._start(queue)
+
+    async def _new_channel(self, wire: Wire, number: int) -> _Channel:
         calls = await Calls.open(wire)
         calls.lost.add_done_callback(lambda lost: wire.end(str(lost.result())))
         calls.raw.add_on_cancel_callback(guarded(lambda _: self._give_up(wire, "the broker has cancelled a consumer")))
-        self.epoch += 1
-        self._window, self._calls, self._tags = AckWindow(), calls, {}
-        for queue in list(self._queues):
-            await self._start(calls, queue)
-        for subscription in list(self._subscriptions):
-            await self._listen(calls, *subscription)
+        return _Channel(calls, number)
+
+    async def _free_channel(self) -> _Channel:
+        """A channel with room for a consumer. Hold `_changing`. Raises ChannelGone or Unreachable."""
+        wire, channels = self.wire, self._channels
+        if not channels:
+            raise Unreachable("the epoch has ended")
+        emptiest = min(channels, key=lambda channel: channel.consumers)
+        scarce = (
+            self._few_channels or len(channels) + 2 >= wire.params.channel_max
+        )  # the declarer needs one, and a spare
+        if emptiest.consumers < (self._per_channel or (math.inf if scarce else PER_CHANNEL)):
+            return emptiest
+        channels.append(await self._new_channel(wire, len(channels)))
+        return channels[-1]
+
+    def _adapt(self, error: limits.LimitReached) -> None:
+        if error.limit is limits.CONSUMERS:
+            self._per_channel = error.most
+        elif error.limit is limits.CHANNELS:
+            self._few_channels = True
+        elif error.limit is limits.UNACKED:
+            self._most_held = min(self._most_held / 2, error.most or MOST_HELD)
+
+    def _terms(self, queue: str) -> tuple[int, int]:
+        """The prefetch and the priority. Half of a limit is left for the deliveries of consumers that a resize has replaced."""
+        prefetch, _, priority = self._queues[queue]
+        return int(max(1, min(prefetch, self._most_held / 2 / len(self._queues)))), priority
 
     def _detach(self) -> None:
-        self._calls, self._window = None, AckWindow()
+        self._channels = []
 
     def _give_up(self, wire: Wire, reason: str) -> None:
         log.warning("%s: connecting again", reason)
         wire.end(reason)
 
-    async def _begin(self, queue: str) -> None:
-        if self._calls is not None:
-            with contextlib.suppress(ChannelGone, Unreachable):
-                await self._start(self._calls, queue)
+    # Consumers.
 
-    async def _start(self, calls: Calls, queue: str) -> None:
+    async def _begin(self, queue: str) -> None:
+        if self._channels:
+            try:
+                await self._start(queue)
+            except (ChannelGone, Unreachable) as error:
+                if self._channels and limits.reached(error):  # pika refuses a channel beyond `channel_max` by itself
+                    self._channels[0].calls.wire.end(str(error))
+
+    async def _start(self, queue: str) -> None:
         async with self._changing:  # `basic_qos` applies to the next consumer that starts on the channel
-            wanted = self._queues.get(queue)
-            if wanted is None or queue in self._tags:
+            if queue not in self._queues or queue in self._tags or (self._declarer and queue in self._declarer.refused):
                 return
+            on_message, terms = self._queues[queue].on_message, self._terms(queue)
+            channel = await self._free_channel()
+            calls, (prefetch, priority) = channel.calls, terms
+            if channel not in self._channels:
+                return  # the next epoch starts it
             self._begun += 1  # a new tag each time, because an old consumer may still have open deliveries
             tag = f"{self.name}.{self._begun}.{queue}"[-255:]
-            self._tags[queue] = tag
-            await calls.call(calls.raw.basic_qos, prefetch_count=wanted.prefetch)
-            receive = self._receiver(calls.wire, queue, wanted.on_message)
-            arguments = {"x-priority": wanted.priority} if wanted.priority else None
+            self._tags[queue] = _Begun(channel, tag, terms)
+            channel.consumers += 1
+            await calls.call(calls.raw.basic_qos, prefetch_count=prefetch)
+            receive, arguments = (
+                self._receiver(channel, queue, on_message),
+                {"x-priority": priority} if priority else None,
+            )
             await calls.call(
                 calls.raw.basic_consume, queue=queue, on_message_callback=receive, consumer_tag=tag, arguments=arguments
             )
 
     async def _stop(self, queue: str) -> None:
         async with self._changing:
-            tag, calls = self._tags.pop(queue, None), self._calls
-            if tag is not None and calls is not None:
+            if (begun := self._tags.pop(queue, None)) is not None:
+                begun.channel.consumers -= 1
                 with contextlib.suppress(ChannelGone, Unreachable):
-                    await calls.call(calls.raw.basic_cancel, consumer_tag=tag)
+                    await begun.channel.calls.call(begun.channel.calls.raw.basic_cancel, consumer_tag=begun.tag)
 
-    def _receiver(self, wire: Wire, queue: str, on_message: OnMessage) -> Callable[..., None]:
-        epoch, delivered = self.epoch, self._window.delivered
+    def _receiver(self, channel: _Channel, queue: str, on_message: OnMessage) -> Callable[..., None]:
+        epoch, delivered, first = self.epoch, channel.window.delivered, channel.number * _TAGS
 
         def receive(_: Any, method: Any, properties: Any, body: bytes) -> None:
             try:
                 delivered(method.delivery_tag)
-                on_message(Delivery(method.delivery_tag, epoch, queue, body, properties, method.redelivered))
+                on_message(Delivery(first + method.delivery_tag, epoch, queue, body, properties, method.redelivered))
             except Exception:
                 log.exception("handling a message from %s failed", queue)
-                self._give_up(wire, f"handling a message from {queue} failed")
+                self._give_up(channel.calls.wire, f"handling a message from {queue} failed")
 
         return receive
 
-    @staticmethod
-    async def _listen(calls: Calls, exchange: str, on_message: OnMessage, keys: Sequence[str]) -> None:
-        raw = calls.raw
-        declared = await calls.call(raw.queue_declare, queue="", exclusive=True, auto_delete=True, arguments=_BOUND)
-        queue = declared.method.queue
-        for key in keys:
-            await calls.call(raw.queue_bind, queue=queue, exchange=exchange, routing_key=key)
+    # Subscriptions.
 
-        def receive(_: Any, method: Any, properties: Any, body: bytes) -> None:
-            on_message(Delivery(0, 0, queue, body, properties, method.redelivered))
+    async def _listen(self, subscription: _Subscription) -> None:
+        async with self._changing:
+            channel = await self._free_channel()
+            channel.consumers += 1
+            calls, raw = channel.calls, channel.calls.raw
+            declared = await calls.call(raw.queue_declare, queue="", exclusive=True, auto_delete=True, arguments=_BOUND)
+            queue = subscription.queue = declared.method.queue
+            await _bind(calls, subscription)
 
-        await calls.call(raw.basic_consume, queue=queue, on_message_callback=guarded(receive), auto_ack=True)
+            def receive(_: Any, method: Any, properties: Any, body: bytes) -> None:
+                subscription.on_message(Delivery(0, 0, queue, body, properties, method.redelivered))
+
+            await calls.call(raw.basic_consume, queue=queue, on_message_callback=guarded(receive), auto_ack=True)
+
+    async def _renew(self) -> None:
+        """RabbitMQ tells no one of a lost binding, nor of a lost mark."""
+        async with self._changing, self._declare() as declarer:
+            for subscription in [each for each in self._subscriptions if each.queue]:
+                await _bind(await declarer.channel(), subscription)
+            if self._store is not None:
+                with contextlib.suppress(limits.LimitReached):  # work goes on without the mark
+                    await claim(declarer, self.address, self._store)
+
+
+async def _bind(calls: Calls, subscription: _Subscription) -> None:
+    for key in subscription.keys:
+        await calls.call(
+            calls.raw.queue_bind, queue=subscription.queue, exchange=subscription.exchange, routing_key=key
+        )

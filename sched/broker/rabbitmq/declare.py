@@ -1,7 +1,7 @@
-"""Declares and inspects exchanges, queues and bindings, on temporary channels.
+"""Declares and inspects exchanges, queues and bindings, on a channel of their own.
 
 RabbitMQ closes a channel if a declaration differs from the existing object. So the declarer never uses the channels of other
-code.
+code. It keeps its own open, because RabbitMQ closes the whole connection if a limit forbids a new one.
 
 Every member declares the whole topology when it connects, about 230 objects. That restores anything that was deleted or unbound.
 The declarer sends all declarations at once, and waits only for the last answer. If there is a difference, it declares the objects
@@ -10,12 +10,13 @@ one by one to find it.
 
 from __future__ import annotations
 
-import re
+import time
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import Depth
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
+from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.topology import WORK_PREFIX, Binding, Exchange, Queue, Topology
 
 if TYPE_CHECKING:
@@ -23,17 +24,10 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.rabbitmq.connection import Wire
 
-LIMIT_REMEDY = "raise `max-queues` (see `rabbitmqctl list_vhost_limits`), or delete queues that are not needed"
-
-
-def at_queue_limit(reason: object) -> bool:
-    """Whether RabbitMQ has refused a queue because of a limit. It uses the same code as for a queue with other arguments."""
-    return re.search(r"queue limit .* is reached", str(reason)) is not None
-
-
-def queue_limit_text(gone: ChannelGone) -> str:
-    """Describes such a refusal, with its remedy."""
-    return f"the vhost is at its queue limit ({gone}): {LIMIT_REMEDY}"
+SILENT_SECONDS = 0.2
+"""If the leader of a quorum queue does not answer within 0.25 seconds, RabbitMQ reports no messages and no consumers."""
+TRIES = 8
+"""How often a single question is repeated while the queue does not answer."""
 
 
 class Declarer:
@@ -42,32 +36,48 @@ class Declarer:
     def __init__(self, wire: Wire) -> None:
         self._wire = wire
         self._calls: Calls | None = None
+        self.refused: dict[str, str] = {}
+        """The exchanges and queues that are missing because of a limit, each with the reason."""
 
     def close(self) -> None:
-        if self._calls is not None:
-            self._calls.close()
+        """Closes the channel. The next call opens another."""
+        calls, self._calls = self._calls, None
+        if calls is not None:
+            calls.close()
 
     async def declare(self, topology: Topology) -> list[str]:
         """Declares a topology. Returns a sentence for each object that exists with other properties. Raises Unreachable."""
         requests = [request for thing in topology for request in _requests(thing)]
-        calls = await self._open()
+        calls = await self.channel()
         try:
             for method, options in requests[:-1]:
                 calls.cast(getattr(calls.raw, method), **options)
             await self._call(*requests[-1])
         except ChannelGone:
             return list(dict.fromkeys(filter(None, [await self._declare_one(thing) for thing in topology])))
+        for thing in topology:
+            if not isinstance(thing, Binding):
+                self.refused.pop(thing.name, None)
         return []
 
     async def depth(self, queue: str) -> Depth | None:
         """Returns the depth of a queue. None if it does not exist. Raises Unreachable."""
+        began = time.monotonic()
         try:
             answer = await self._call("queue_declare", {"queue": queue, "passive": True})
         except ChannelGone as gone:
-            if gone.reply_code == 404:
-                return None
+            if gone.reply_code == 404:  # a queue that has failed, or whose node is down, has the same code
+                return None if " - no queue " in str(gone) else Depth(0, 0, known=False)
             raise Unreachable(f"the broker does not report the depth of queue {queue!r}: {gone}") from gone
-        return Depth(answer.method.message_count, answer.method.consumer_count)
+        counts = answer.method.message_count, answer.method.consumer_count
+        return Depth(*counts, known=any(counts) or time.monotonic() - began < SILENT_SECONDS)
+
+    async def patient_depth(self, queue: str) -> Depth | None:
+        """As `depth`, but asks again while the queue does not answer. This process may have been slow, and not the queue."""
+        for _ in range(TRIES):
+            if (depth := await self.depth(queue)) is None or depth.known:
+                break
+        return depth
 
     async def remove(self, queue: str) -> bool:
         """Deletes a queue if it is empty and has no consumer. Returns whether the queue is gone. Raises Unreachable.
@@ -75,10 +85,11 @@ class Declarer:
         Quorum queues do not support `if-empty`. So a message that arrives between the check and the deletion is lost, and the
         reconciler publishes its run again.
         """
-        depth = await self.depth(queue)
-        if depth == Depth(0, 0):
+        if (depth := await self.patient_depth(queue)) is None:
+            return True
+        if unused := depth.known and depth == Depth(0, 0):
             await self._call("queue_delete", {"queue": queue})
-        return depth in {None, Depth(0, 0)}
+        return unused
 
     async def _declare_one(self, thing: Exchange | Queue | Binding) -> str | None:
         """Stops at the first difference, so that an old binding stays if its successor fails."""
@@ -92,15 +103,17 @@ class Declarer:
         try:
             await self._call(method, options)
         except ChannelGone as gone:
-            if at_queue_limit(gone):
-                if name.startswith(WORK_PREFIX):  # a scheduler goes on with the other queues
-                    return queue_limit_text(gone)
-                raise Unreachable(queue_limit_text(gone)) from gone
+            if limit := reached(gone):
+                self.refused[name] = str(limit)
+                if name.startswith(WORK_PREFIX) and gone.reply_code == 406:  # members go on with the other queues
+                    return str(limit)
+                raise limit from gone
             if gone.reply_code not in {403, 404, 405, 406}:
                 raise Unreachable(f"the broker ended the declaration of {name!r}: {gone}") from gone
             if gone.reply_code == 403 and method.endswith("_declare") and await self._exists(method, name):
                 return None
             return f"{name} differs from what Rota declares: {gone}"
+        self.refused.pop(name, None)
         return None
 
     async def _exists(self, method: str, name: str) -> bool:
@@ -112,12 +125,16 @@ class Declarer:
         return True
 
     async def _call(self, method: str, options: dict[str, Any]) -> Any:
-        calls = await self._open()
+        calls = await self.channel()
         return await calls.call(getattr(calls.raw, method), **options)
 
-    async def _open(self) -> Calls:
+    async def channel(self) -> Calls:
+        """Returns the channel. Raises Unreachable."""
         if self._calls is None or self._calls.lost.done():
-            self._calls = await Calls.open(self._wire)
+            try:
+                self._calls = await Calls.open(self._wire)
+            except ChannelGone as gone:
+                raise reached(gone) or Unreachable(f"the broker opens no channel: {gone}") from gone
         return self._calls
 
 

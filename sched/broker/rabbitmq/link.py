@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import closing
+import time
+from contextlib import asynccontextmanager, closing
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -20,11 +21,12 @@ from rota.sched.broker.messages import Publish
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone, Got
 from rota.sched.broker.rabbitmq.connection import LoginRefused, Wire, connect, guarded
 from rota.sched.broker.rabbitmq.declare import Declarer
+from rota.sched.broker.rabbitmq.limits import LimitReached, reached
 from rota.sched.broker.rabbitmq.owner import ForeignVhost, claim
 from rota.sched.broker.topology import shared_topology, work_topology
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 
     from rota.sched.broker.messages import Depth
     from rota.sched.broker.protocol import OnUp
@@ -42,6 +44,8 @@ STABLE = 5.0
 """A connection that lasts this long resets the pause, in seconds."""
 FIRST_ATTEMPT = 5.0
 """The longest time that a member waits for its first attempt to connect, in seconds."""
+RENEW_SECONDS = 30.0
+"""The time between two calls of `_renew`."""
 _FINAL = (LoginRefused, ForeignVhost)
 """Errors that persist until someone corrects their cause."""
 
@@ -70,6 +74,11 @@ class BrokerLink:
         self._task: asyncio.Task[None] | None = None
         self._error: Exception | None = None
         self._news = asyncio.Event()
+        self._declarer: Declarer | None = None
+        self._declaring = asyncio.Lock()
+        self._up_at: float | None = None
+        self._brief: list[Exception] = []
+        """The reasons why the latest connections have ended soon after they were up."""
 
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         """Starts to connect, and waits for the first attempt. Call this only once.
@@ -114,14 +123,14 @@ class BrokerLink:
 
     async def declare(self, topology: Topology | None = None) -> list[str]:
         """Objects that already exist with other arguments do not change."""
-        with closing(Declarer(self.wire)) as declarer:
+        async with self._declare() as declarer:
             return await declarer.declare(topology or shared_topology())
 
     async def declare_work_queue(self, queue: str) -> str | None:
         return next(iter(await self.declare(work_topology(queue))), None)
 
     async def remove(self, queues: Sequence[str]) -> list[str]:
-        with closing(Declarer(self.wire)) as declarer:
+        async with self._declare() as declarer:
             return [queue for queue in queues if await declarer.remove(queue)]
 
     async def knock(self, queue: str) -> bool:
@@ -144,12 +153,34 @@ class BrokerLink:
                 yield got, partial(calls.cast, calls.raw.basic_ack, delivery_tag=got.tag)
 
     async def passive(self, queue: str) -> Depth | None:
-        (depth,) = await self.depths([queue])
-        return depth
+        async with self._declare() as declarer:
+            return await declarer.patient_depth(queue)
 
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
-        with closing(Declarer(self.wire)) as declarer:
+        async with self._declare() as declarer:
             return [await declarer.depth(queue) for queue in queues]
+
+    @asynccontextmanager
+    async def _declare(self) -> AsyncIterator[Declarer]:
+        """Lends the declarer of the connection to one task at a time. Raises Unreachable."""
+        async with self._declaring:
+            if (declarer := self._declarer) is None:
+                raise self._not_connected()
+            try:
+                yield declarer
+            except BaseException:
+                declarer.close()  # the next task would get the error of a request that has no answer yet
+                raise
+
+    def problems(self) -> dict[str, str]:
+        """A connection that keeps ending counts as down, also at a moment when it is up."""
+        found, error, declarer, brief = {}, self._error, self._declarer, self._brief
+        if len(brief) > 1 and time.monotonic() - (self._up_at or 0.0) < STABLE:
+            error = brief[-1]
+            found["broker"] = f"it keeps losing its connection: {error}"
+        for reason in declarer.refused.copy().values() if declarer else ():
+            found["broker_limit"] = reason
+        return found | ({"broker_limit": str(error)} if isinstance(error, LimitReached) else {})
 
     @property
     def foreign(self) -> ForeignVhost | None:
@@ -159,8 +190,11 @@ class BrokerLink:
     def wire(self) -> Wire:
         """The open connection. Raises Unreachable if there is none."""
         if self._wire is None or not self._wire.is_open:
-            raise Unreachable(f"the broker {self.address.masked} is not connected: {self.trouble}")
+            raise self._not_connected()
         return self._wire
+
+    def _not_connected(self) -> Unreachable:
+        return Unreachable(f"the broker {self.address.masked} is not connected: {self.trouble}")
 
     async def _run(self) -> None:
         loop, failures = asyncio.get_running_loop(), 0
@@ -168,7 +202,12 @@ class BrokerLink:
             began = loop.time()
             try:
                 await self._live()
-            except Exception as error:
+            except Exception as failure:
+                if isinstance(error := reached(failure) or failure, LimitReached):
+                    self._adapt(error)
+                if self._up_at is not None:
+                    self._brief = [*self._brief[-1:], error] if time.monotonic() - self._up_at < STABLE else []
+                    self._up_at = None
                 if not isinstance(error, RotaError):
                     log.exception("setting up the broker link %s failed", self.name)
                 elif str(error) != self.trouble:
@@ -184,29 +223,41 @@ class BrokerLink:
         wire = await connect(self.address, self.name, self._next_node)
         self._next_node = wire.node + 1  # if this connection ends, its node is the least likely to answer
         try:
+            declarer = Declarer(wire)
             if self._store is not None:
-                await claim(wire, self.address, self._store)
+                await claim(declarer, self.address, self._store)
             wire.add_on_connection_blocked_callback(guarded(self._on_blocked))
             wire.add_on_connection_unblocked_callback(guarded(self._on_unblocked))
-            self._wire, self._error = wire, None
+            self._wire, self._declarer = wire, declarer
+            if not isinstance(self._error, LimitReached):  # it may refuse one of the next steps again
+                self._error = None
             properties = wire.server_properties or {}  # pika forgets them if the connection has just been lost
             self.server = " ".join(str(properties.get(name)) for name in ("product", "version"))
             self._news.set()
             if self._on_up is not None:
                 await self._on_up()
             await self._open(wire)
-            self.up, self.trouble = True, None
+            self.up, self.trouble, self._error, self._up_at = True, None, None, time.monotonic()
             self._news.set()
             log.info("broker link %s is up (%s)", self.name, self.server)
-            await asyncio.wait([wire.lost])  # awaiting the future directly would cancel it together with this task
+            while not wire.lost.done():  # awaiting the future directly would cancel it together with this task
+                await asyncio.wait([wire.lost], timeout=RENEW_SECONDS)
+                if wire.is_open:
+                    await self._renew()
             raise Unreachable(wire.lost.result())
         finally:
-            self._wire, self.up, self.blocked = None, False, False
+            self._wire, self._declarer, self.up, self.blocked = None, None, False, False
             self._detach()
             await wire.shut()
 
     async def _open(self, wire: Wire) -> None:
         """Opens the channels of a subclass."""
+
+    async def _renew(self) -> None:
+        """Declares again what belongs to this connection. If this raises, the link connects again."""
+
+    def _adapt(self, error: LimitReached) -> None:
+        """Learns from the end of a connection, so that the next one stays within the limit."""
 
     def _detach(self) -> None:
         """Releases everything that belongs to the old connection. Also called if `_open` was not."""

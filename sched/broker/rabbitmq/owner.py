@@ -11,12 +11,13 @@ has the flag `if-unused`. So another store cannot take over the vhost while a me
 from __future__ import annotations
 
 import re
-import uuid
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Refused, Unreachable
-from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
-from rota.sched.broker.rabbitmq.declare import at_queue_limit, queue_limit_text
+from rota.sched.broker.rabbitmq.channel import ChannelGone
+from rota.sched.broker.rabbitmq.declare import Declarer
+from rota.sched.broker.rabbitmq.limits import reached
 
 if TYPE_CHECKING:
     from rota.sched.base.urls import BrokerAddress
@@ -30,45 +31,44 @@ class ForeignVhost(Refused):
     """The vhost belongs to another store. A retry cannot succeed until someone corrects the cause."""
 
 
-async def claim(wire: Wire, address: BrokerAddress, store: str) -> None:
+async def claim(declarer: Declarer, address: BrokerAddress, store: str) -> None:
     """Marks the vhost as the property of a store. `store` is the id of the store.
 
     Raises ForeignVhost if the vhost belongs to another store, and Unreachable for any other failure.
     """
-    calls = await Calls.open(wire)
-    here = f"{MARK}.{uuid.uuid4()}"
+    calls = await declarer.channel()
+    here = f"{MARK}.{calls.wire.id}"
     mark = {"alternate-exchange": f"{MARK}.{store}"}
     try:
         calls.cast(calls.raw.exchange_declare, exchange=MARK, durable=True, internal=True, arguments=mark)
         calls.cast(calls.raw.queue_declare, queue=here, exclusive=True)
         await calls.call(calls.raw.queue_bind, queue=here, exchange=MARK)
     except ChannelGone as gone:
-        if at_queue_limit(gone):
-            raise Unreachable(queue_limit_text(gone)) from gone
-        if gone.reply_code == 406:
+        if limit := reached(gone):
+            raise limit from gone
+        if gone.reply_code == 406 and "inequivalent arg" in str(gone):
             raise ForeignVhost(_refusal(address, store, str(gone))) from None
         if gone.reply_code != 403:  # a member without the permission to declare relies on other members
             raise Unreachable(f"the broker did not accept the mark of this store: {gone}") from gone
-    finally:
-        calls.close()
 
 
 async def take_over(wire: Wire, address: BrokerAddress, store: str) -> None:
     """Transfers the vhost to `store`. Raises Refused while members of its owner are connected."""
-    try:
-        return await claim(wire, address, store)
-    except ForeignVhost as error:
-        foreign = error
-    calls = await Calls.open(wire)
-    try:
-        await calls.call(calls.raw.exchange_delete, exchange=MARK, if_unused=True)
-    except ChannelGone as gone:
-        if gone.reply_code == 406:
-            raise Refused(f"members of the other store are still connected, so stop them first: {foreign}") from None
-        raise Unreachable(f"the broker did not remove the mark of the other store: {gone}") from gone
-    finally:
-        calls.close()
-    return await claim(wire, address, store)
+    with closing(Declarer(wire)) as declarer:
+        try:
+            return await claim(declarer, address, store)
+        except ForeignVhost as error:
+            foreign = error
+        calls = await declarer.channel()
+        try:
+            await calls.call(calls.raw.exchange_delete, exchange=MARK, if_unused=True)
+        except ChannelGone as gone:
+            if gone.reply_code == 406:
+                raise Refused(
+                    f"members of the other store are still connected, so stop them first: {foreign}"
+                ) from None
+            raise Unreachable(f"the broker did not remove the mark of the other store: {gone}") from gone
+        return await claim(declarer, address, store)
 
 
 def _refusal(address: BrokerAddress, store: str, reason: str) -> str:

@@ -1,4 +1,4 @@
-"""Finds policies that let RabbitMQ drop Rota's messages. Only the management API shows policies, AMQP does not."""
+"""Finds policies that change what Rota's queues and exchanges do. Only the management API shows policies, AMQP does not."""
 
 from __future__ import annotations
 
@@ -8,73 +8,162 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
+from urllib.parse import SplitResult, quote, unquote, urlsplit
 
-from rota.sched.base.errors import Unreachable
+from rota.sched.base.errors import Unreachable, UsageError
+from rota.sched.base.masks import mask
 from rota.sched.broker.rabbitmq.connection import tls_context
-from rota.sched.broker.topology import OWN
+from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.broker.topology import DELIVERY_LIMIT, OWN
 
 if TYPE_CHECKING:
     from rota.sched.base.urls import BrokerAddress
 
 PORT, TLS_PORT = 15672, 15671
 """The default ports of the management API."""
-TIMEOUT = 2.0
-"""The time limit of each request, in seconds."""
-DROPPING = ("delivery-limit", "expires", "max-length", "max-length-bytes", "message-ttl")
-"""Settings that delete queues or messages. Rota's own queue arguments cannot prevent this, because the lower value wins."""
+TIMEOUT, GIVEN_TIMEOUT = 2.0, 10.0
+"""The time limit of each request in seconds: to the default port, which a firewall may hide, and to a URL that the user gives."""
+
+_DROPS = "this can make RabbitMQ drop messages"
+_FULL = "a full queue rejects messages, so jobs and retries wait"
+_LATER = "a message that a worker returns comes back late, and its queue looks empty meanwhile"
+_ELSEWHERE = "messages come from another broker, or leave for it"
+EFFECTS = {
+    "alternate-exchange": "a message for a missing queue counts as delivered, so its run starts minutes late",
+    "consumer-disconnected-timeout": "messages of a node that is cut off return after another time",
+    "consumer-timeout": "RabbitMQ takes back the messages of long runs, unless ROTA_ACK_TIMEOUT is as short for all members",
+    "dead-letter-exchange": "commands and dead letters can leave Rota's queues, and a malformed header can stop such a queue",
+    "dead-letter-routing-key": "retries lose their route through the delay queues, and start minutes late",
+    "dead-letter-strategy": "RabbitMQ can lose retries in a crash",
+    "delayed-retry-max": _LATER,
+    "delayed-retry-min": _LATER,
+    "delayed-retry-type": _LATER,
+    "delivery-limit": _DROPS,
+    "expires": "RabbitMQ deletes unused queues with their messages, and members declare them again",
+    "federation-upstream": _ELSEWHERE,
+    "federation-upstream-set": _ELSEWHERE,
+    "max-length": _FULL,
+    "max-length-bytes": _FULL,
+    "message-ttl": _DROPS,
+    "overflow": "RabbitMQ can lose retries, and drops messages from a full queue",
+}
+"""What each key of a policy does to Rota. Rota's own queue arguments do not prevent it."""
+HARMLESS = (
+    *(
+        "ha-",
+        "max-age",
+        "max-in-memory-",
+        "queue-leader-locator",
+        "queue-master-locator",
+        "queue-mode",
+        "queue-version",
+    ),
+    *("initial-cluster-size", "stream-", "target-group-size"),
+)
+"""The beginnings of keys that only place or store a queue, or that quorum queues ignore."""
+_AS_DECLARED = {"dead-letter-strategy": "at-least-once", "overflow": "reject-publish", "delayed-retry-type": "disabled"}
 
 
 @dataclass(frozen=True, slots=True)
 class BrokerPolicy:
-    """A policy or operator policy, with its settings from DROPPING, and the queues of Rota to which it applies."""
+    """A policy or operator policy, with its settings that matter, and the queues and exchanges of Rota to which it applies."""
 
     name: str
-    settings: dict[str, int]
+    settings: dict[str, Any]
     queues: list[str]
 
+    @property
+    def effects(self) -> list[str]:
+        """What the settings do, each once."""
+        return list(dict.fromkeys(EFFECTS.get(key, f"Rota does not know the effect of {key}") for key in self.settings))
 
-def dropping_policies(address: BrokerAddress) -> list[BrokerPolicy]:
-    """Queries the management API on its default port, as the user in the broker URL. Raises Unreachable."""
-    *nodes, last = address.nodes()
-    for node in nodes:
+
+def matters(key: str, value: Any, ack_timeout: float) -> bool:
+    """Whether a setting of a policy changes what Rota relies on. An unknown one may."""
+    enough = {"consumer-timeout": 1000 * ack_timeout, "delivery-limit": DELIVERY_LIMIT}.get(key)
+    if enough is not None and isinstance(value, int):
+        return value < enough
+    return not key.startswith(HARMLESS) and _AS_DECLARED.get(key) != value
+
+
+def find_policies(address: BrokerAddress, management: str, ack_timeout: float) -> list[BrokerPolicy]:
+    """Queries the management API. Raises Unreachable, and UsageError for an invalid URL.
+
+    management: its URL. If that is empty, the API is on the default port of the broker's hosts.
+    """
+    if management:
+        return _ask(address, _checked(management), GIVEN_TIMEOUT, ack_timeout)
+    *others, last = (_default_url(node) for node in address.nodes())
+    for url in others:
         with suppress(Unreachable):
-            return _ask(node)
-    return _ask(last)
+            return _ask(address, url, TIMEOUT, ack_timeout)
+    return _ask(address, last, TIMEOUT, ack_timeout)
 
 
-def _ask(address: BrokerAddress) -> list[BrokerPolicy]:
-    connection: HTTPConnection
-    if address.tls:
-        connection = HTTPSConnection(address.host, TLS_PORT, timeout=TIMEOUT, context=tls_context(address, address.tls))
-    else:
-        connection = HTTPConnection(address.host, PORT, timeout=TIMEOUT)
-    with closing(connection):
+def _checked(text: str) -> SplitResult:
+    with suppress(ValueError):
+        url = urlsplit(text.strip())
+        if url.scheme in {"http", "https"} and url.hostname and url.port != 0:
+            return url
+    raise UsageError(f"ROTA_BROKER_MANAGEMENT is {mask(text)!r}: give a URL such as https://mq.example.com:15671")
+
+
+def _default_url(node: BrokerAddress) -> SplitResult:
+    host = f"[{node.host}]" if ":" in node.host else node.host
+    return urlsplit(f"https://{host}:{TLS_PORT}" if node.tls else f"http://{host}:{PORT}")
+
+
+def _ask(address: BrokerAddress, url: SplitResult, seconds: float, ack_timeout: float) -> list[BrokerPolicy]:
+    connection, host = None, url.hostname or ""
+    if url.scheme == "https":
+        context = tls_context(address, address.tls) if address.tls else None
+        connection = HTTPSConnection(host, url.port, timeout=seconds, context=context)
+    with closing(connection or HTTPConnection(host, url.port, timeout=seconds)) as opened:
         try:
-            return _find(connection, address)
-        except (OSError, HTTPException, ValueError) as error:
-            where, reason = f"port {connection.port} of {address.host}", str(error) or type(error).__name__
+            return _find(_Api(opened, url, address), Namespace(address.namespace), ack_timeout)
+        except (OSError, HTTPException, ValueError, LookupError, TypeError) as error:
+            where, reason = f"port {opened.port} of {host}", str(error) or type(error).__name__
             raise Unreachable(f"this needs the management API on {where}: {reason}") from error
 
 
-def _find(connection: HTTPConnection, address: BrokerAddress) -> list[BrokerPolicy]:
-    queues = _get(connection, address, "queues", "?disable_stats=true&columns=name,policy,operator_policy")
+@dataclass(frozen=True, slots=True)
+class _Api:
+    connection: HTTPConnection
+    url: SplitResult
+    address: BrokerAddress
+
+    def get(self, what: str, query: str = "") -> Any:
+        url, address = self.url, self.address
+        login = f"{unquote(url.username)}:{unquote(url.password or '')}" if url.username else None
+        secret = base64.b64encode((login or f"{address.user}:{address.password}").encode()).decode()
+        path = f"{url.path.rstrip('/').removesuffix('/api')}/api/{what}/{quote(address.vhost, safe='')}{query}"
+        self.connection.request("GET", path, headers={"Authorization": f"Basic {secret}"})
+        answer = self.connection.getresponse()
+        text = answer.read()
+        if answer.status != 200:
+            raise HTTPException(f"it answered {answer.status} {answer.reason}")
+        return json.loads(text)
+
+
+def _find(api: _Api, names: Namespace, ack_timeout: float) -> list[BrokerPolicy]:
+    query = "?disable_stats=true&columns=name,policy,operator_policy"
+    queues = [each for each in api.get("queues", query) if each["name"].startswith(names.outward(OWN))]
+    exchanges = [each for each in api.get("exchanges", query) if each["name"].startswith(names.outward(OWN))]
     found = []
     for kind, path in (("policy", "policies"), ("operator_policy", "operator-policies")):
-        for each in _get(connection, address, path):
-            settings = {name: value for name, value in each["definition"].items() if name in DROPPING}
-            hit = [q["name"] for q in queues if q["name"].startswith(OWN) and q.get(kind) == each["name"]]
-            if settings and hit:
-                found.append(BrokerPolicy(each["name"], settings, hit))
+        for policy in api.get(path):
+            hit = [[each["name"] for each in some if each.get(kind) == policy["name"]] for some in (queues, exchanges)]
+            settings, places = {}, dict[str, None]()
+            for key, value in policy["definition"].items():
+                if (own := _changed_by(key, *hit)) and matters(key, value, ack_timeout):
+                    settings[key], places = value, places | dict.fromkeys(own)
+            if settings:
+                found.append(BrokerPolicy(policy["name"], settings, list(places)))
     return found
 
 
-def _get(connection: HTTPConnection, address: BrokerAddress, what: str, query: str = "") -> Any:
-    secret = base64.b64encode(f"{address.user}:{address.password}".encode()).decode()
-    path = f"/api/{what}/{quote(address.vhost, safe='')}{query}"
-    connection.request("GET", path, headers={"Authorization": f"Basic {secret}"})
-    answer = connection.getresponse()
-    text = answer.read()
-    if answer.status != 200:
-        raise HTTPException(f"it answered {answer.status} {answer.reason}")
-    return json.loads(text)
+def _changed_by(key: str, queues: list[str], exchanges: list[str]) -> list[str]:
+    """The queues and exchanges under a policy for which a key counts."""
+    if key == "alternate-exchange":
+        return exchanges
+    return queues + exchanges if key.startswith("federation-") or key not in EFFECTS else queues

@@ -8,24 +8,29 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import struct
 from typing import TYPE_CHECKING, Any
 
 from pika import exceptions, spec
 from rota.sched.base.errors import UsageError
+from rota.sched.base.stalls import Stalls
 from rota.sched.broker import protocol
-from rota.sched.broker.messages import Publish, notify
+from rota.sched.broker.messages import PROBE, Outgoing, Publish, notify
 from rota.sched.broker.rabbitmq.channel import Calls
 from rota.sched.broker.rabbitmq.confirms import Confirms
 from rota.sched.broker.rabbitmq.connection import guarded
 from rota.sched.broker.rabbitmq.link import BrokerLink
-from rota.sched.broker.topology import EXCHANGES
+from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.broker.topology import DELAY_PREFIX, EXCHANGES, JOBS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rota.sched.broker.messages import Outgoing
+    from rota.sched.broker.protocol import OnUp
     from rota.sched.broker.rabbitmq.connection import Wire
+
+log = logging.getLogger(__name__)
 
 MAX_BODY = 16_000_000
 """The longest message body, in bytes. RabbitMQ 4 closes the channel for a body over 16 MiB."""
@@ -34,6 +39,14 @@ CONFIRM_TIMEOUT = 60.0
 
 It is checked at this interval, so it can take twice as long. A blocked connection has none.
 """
+SILENT_SECONDS = 10.0
+"""A publish that has had no confirm for this long is a stall."""
+_REFUSALS = {
+    Publish.RETURNED: ("unroutable", "RabbitMQ returns messages for {}, because a queue or a binding is missing"),
+    Publish.NACKED: ("broker_refuses", "RabbitMQ rejects messages for {}"),
+    Publish.UNKNOWN: ("unconfirmed", "RabbitMQ does not confirm messages for {}"),
+}
+"""The code in the status, and the cause."""
 _AROUND = 20
 """The bytes of a header frame besides the properties (AMQP 0-9-1, 4.2.3 and 4.2.6.1)."""
 
@@ -44,9 +57,12 @@ class Publisher(BrokerLink, protocol.Publisher):
     It reaches its full rate with 500 to 2,000 messages in flight, which the caller limits.
     """
 
-    _confirms = Confirms()
-    _out: Calls | None = None
-    _watch: asyncio.TimerHandle | None = None
+    def __init__(self, url: str, name: str, *, namespace: str = "", on_up: OnUp | None = None) -> None:
+        super().__init__(url, name, namespace=namespace, on_up=on_up)
+        self._confirms = Confirms()
+        self._out: Calls | None = None
+        self._watch: asyncio.TimerHandle | None = None
+        self._stalls = Stalls()
 
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
         """The outcome is UNKNOWN if the link is down, or goes down before the answer. Exceptions of `done` are logged.
@@ -66,6 +82,30 @@ class Publisher(BrokerLink, protocol.Publisher):
             raise UsageError(f"{message!r} cannot be sent: {error or type(error).__name__}") from error
         self._confirms.add(message, done)
 
+    def probe(self, queue: str, done: Callable[[Publish], None]) -> None:
+        self.publish(Outgoing(JOBS, queue, b"", PROBE, type=PROBE), done)
+
+    def problems(self) -> dict[str, str]:
+        found = super().problems() | self._stalls.current()
+        if not self.blocked and (message := self._confirms.overdue(SILENT_SECONDS)):
+            code, cause = _REFUSALS[Publish.UNKNOWN]
+            found[code] = cause.format(self._place(message))
+        return found
+
+    def _refused(self, message: Outgoing, outcome: Publish, took: float = 0.0) -> None:
+        """Answers and events go to queues of other programs, so their fate is no problem of this member."""
+        if message.exchange and message.mandatory and (message.type != PROBE or outcome is Publish.UNKNOWN):
+            (code, cause), place = _REFUSALS[outcome], self._place(message)
+            if self._stalls.failed(place, code, cause.format(place), took):
+                log.warning("%s: trying again", cause.format(place))
+
+    def _place(self, message: Outgoing) -> str:
+        """Where a message goes, in the broker's names."""
+        outward = Namespace(self.address.namespace).outward
+        if message.exchange.startswith(DELAY_PREFIX):
+            return f"the delay queues {outward(DELAY_PREFIX)}*"
+        return outward(message.routing_key if message.exchange in {JOBS, ""} else message.exchange)
+
     async def flush(self, wait: float) -> bool:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait):
@@ -75,7 +115,7 @@ class Publisher(BrokerLink, protocol.Publisher):
 
     async def _open(self, wire: Wire) -> None:
         calls = await Calls.open(wire)
-        raw, confirms = calls.raw, Confirms()
+        raw, confirms = calls.raw, Confirms(self._refused)
 
         def on_return(_: Any, method: Any, properties: Any, __: bytes) -> None:
             route = wire.names.inward_route(method.exchange, method.routing_key)
@@ -106,6 +146,8 @@ class Publisher(BrokerLink, protocol.Publisher):
         if self._out is None:
             return
         if self._confirms.settled_through < expected and not self.blocked:
+            if message := self._confirms.overdue(SILENT_SECONDS):  # it goes on until the next try is as old
+                self._refused(message, Publish.UNKNOWN, SILENT_SECONDS)
             self._out.wire.abort(f"a publish was not confirmed within {CONFIRM_TIMEOUT:.0f} s")
             return
         published = 0 if self.blocked else self._confirms.published
@@ -122,6 +164,7 @@ def _properties(message: Outgoing, wire: Wire) -> spec.BasicProperties:
         correlation_id=message.correlation_id,
         reply_to=message.reply_to,
         message_id=message.message_id,
+        expiration="0" if message.type == PROBE else None,
         type=message.type,
         app_id=message.app_id,
         user_id=message.user_id,

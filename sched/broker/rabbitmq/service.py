@@ -17,13 +17,15 @@ import aio_pika
 from aio_pika import exceptions
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import DIRECT_REPLY, Publish
-from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, tls_context
+from rota.sched.broker.rabbitmq import link
+from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, connect, tls_context
+from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.rabbitmq.namespace import Namespace
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
 
-    from aio_pika.abc import AbstractChannel, AbstractIncomingMessage
+    from aio_pika.abc import AbstractChannel, AbstractIncomingMessage, AbstractQueue
     from rota.sched.base.urls import BrokerAddress
     from rota.sched.broker.messages import Outgoing
     from rota.sched.broker.topology import Queue
@@ -91,13 +93,28 @@ class Session:
                     f"the certificate of the broker {address.masked} is not trusted: {lost}. "
                     "Check the host, and cacertfile and server_name_indication in the URL"
                 ) from None
-            # For a vhost that it refuses, RabbitMQ sends Connection.Close in place of Connection.OpenOk. aio-pika only quotes it.
-            if isinstance(causes[0], exceptions.ProbableAuthenticationError) or "<Connection.Close" in str(lost):
+            if isinstance(causes[0], exceptions.ProbableAuthenticationError) or (
+                "<Connection.Close" in str(lost) and await self._login_is_refused()
+            ):
                 raise Unreachable(
                     f"the broker {address.masked} rejects user {address.user!r} or vhost {address.vhost!r}. "
                     "Check the URL, and the broker's users, vhosts and permissions"
                 ) from None
             raise
+
+    async def _login_is_refused(self) -> bool:
+        """Asks again with pika. Raises Lost for any other refusal.
+
+        For a wrong vhost and for a limit, RabbitMQ sends Connection.Close in place of Connection.OpenOk. aio-pika drops its text.
+        """
+        try:
+            wire = await connect(self._address, "rota client")
+        except LoginRefused:
+            return True
+        except Unreachable as error:
+            raise Lost(str(error)) from None
+        await wire.shut()
+        return False
 
     async def _open(self) -> None:
         await self._connection.connect()
@@ -195,9 +212,15 @@ class Session:
             else:
                 name = self._names.outward(queue.name)
                 source = await channel.declare_queue(name, durable=True, arguments=dict(queue.arguments))
-            for key in keys:
-                await source.bind(exchange, key)
+            await _bind(source, exchange, keys)
+            self._start(self._keep_bound(source, exchange, keys))
         self._start(self._watch(await source.consume(self._arrive)))
+
+    async def _keep_bound(self, queue: AbstractQueue, exchange: str, keys: Sequence[str]) -> None:
+        """RabbitMQ tells no one of a lost binding. If the exchange is missing, it closes the channel."""
+        while True:
+            await asyncio.sleep(link.RENEW_SECONDS)
+            await _bind(queue, exchange, keys)
 
     async def _arrive(self, message: AbstractIncomingMessage) -> None:
         self._received.append(message)
@@ -345,6 +368,11 @@ class Dialer:
             await self._session.close()
 
 
+async def _bind(queue: AbstractQueue, exchange: str, keys: Sequence[str]) -> None:
+    for key in keys:
+        await queue.bind(exchange, key)
+
+
 def _url(address: BrokerAddress, name: str) -> str:
     """The address as aio-pika reads it. Its options have other names than those of RabbitMQ's URI specification."""
     user, password, vhost, name = (
@@ -358,7 +386,9 @@ def _url(address: BrokerAddress, name: str) -> str:
 def _lost(error: BaseException | None) -> Lost:
     text = str(error.args[-1]) if error is not None and error.args and error.args[-1] else "the connection has ended"
     kind = Lost
-    if isinstance(error, exceptions.ChannelNotFoundEntity) and text.startswith("NOT_FOUND - no "):
+    if limit := reached(text):
+        text = str(limit)
+    elif isinstance(error, exceptions.ChannelNotFoundEntity) and text.startswith("NOT_FOUND - no "):
         kind = Missing  # a queue whose node is down has the same code
     elif isinstance(error, exceptions.ChannelClosed) and text.startswith(("ACCESS_REFUSED", "PRECONDITION_FAILED")):
         kind = Denied

@@ -63,7 +63,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         found.append(Reason("more_runs", f"{more} alive.", f"rota runs --job {short(view.id)}"))
     stopped = blocked(job, status) if job else []
     found = sorted(_once([*found, *stopped]), key=_urgency)
-    if any(run["state"] in {"waiting", "held"} for run in view.runs) or any(each.code == "due" for each in stopped):
+    if any(each.code == "due" for each in stopped) or any(_needs_others(run, status) for run in view.runs):
         found += trouble(status)
     found += [dead(run) for run in view.dead[:MOST]]
     found += past(view, status, job or schedule)
@@ -75,6 +75,11 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
         text = overdue_text(job["overdue"])
         found.insert(0, Reason("overdue", f"{text[0].upper()}{text[1:]}."))
     return [*(found or [forgotten(status)]), *_key_used(view, target)]
+
+
+def _needs_others(run: Row, status: StatusView) -> bool:
+    """Whether the trouble of members can hold up a run. A running one waits only if its end cannot be stored."""
+    return run["state"] != "running" or "unsettled" in status.degraded
 
 
 def _once(reasons: list[Reason]) -> list[Reason]:

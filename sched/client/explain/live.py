@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, assert_never
 
-from rota.sched.base.durations import count_text, rough_text
+from rota.sched.base.durations import count_text, rough_text, seconds_between
 from rota.sched.base.ids import short
 from rota.sched.base.shell import word
 from rota.sched.client.explain.reasons import (
@@ -30,6 +30,9 @@ if TYPE_CHECKING:
     from rota.sched.model.states import State
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import Row
+
+LATE_SECONDS = 30.0
+"""A retry that is later than this gets an explanation."""
 
 
 def of_run(run: Row, job: Row | None, status: StatusView) -> list[Reason]:
@@ -146,6 +149,8 @@ def _retrying(run: Row, status: StatusView) -> list[Reason]:
     if error.get("interruption"):
         text = f"{run_text(run)} waits, because {error['message']}."
     again = f"The next attempt starts at {time_text(run['retry_at'])}{' or after the resume' * waits_for_resume(run)}."
+    if due and not run["ready_at"] and seconds_between(run["retry_at"] or status.now, status.now) > LATE_SECONDS:
+        again += " It waits for a free worker, or RabbitMQ has lost or held up its message, which a scheduler then publishes again."
     found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]
     found = found or [Reason("retrying", f"{text} {again}", f"rota {'show' if due else 'retry'} {run_id(run)}")]
     if run["ready_at"]:

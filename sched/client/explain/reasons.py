@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rota.sched.base.durations import rough_text, seconds_between
 from rota.sched.base.ids import short
-from rota.sched.store.status import DEGRADED
+from rota.sched.base.stalls import STALLS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from rota.sched.store.status import StatusView
     from rota.sched.store.views import Row
 
-TROUBLE = ("foreign_vhost", "broker", "broker_blocked", "lease", "stalled")
-"""The conditions in `StatusView.degraded` that delay every job that is due."""
+TROUBLE = ("foreign_vhost", *STALLS, "broker", "lease", "stalled")
+"""The conditions in `StatusView.degraded` that can delay any job that is due."""
 
 
 class Reason(NamedTuple):
@@ -66,7 +66,7 @@ def serve(queue: str) -> str:
 def trouble(status: StatusView) -> Iterator[Reason]:
     for code in TROUBLE:
         if code in status.degraded:
-            meaning, advice = DEGRADED[code]
+            meaning, advice = status.problem(code)
             yield Reason(code, f"{meaning[0].upper()}{meaning[1:]}: {advice}.", "rota doctor")
 
 
