@@ -18,6 +18,7 @@ LIMITS = (
     "user-limits/guest/max-connections",
     "user-limits/guest/max-channels",
 )
+EXCLUSIVE = ("rota.store", "rota.control")
 POLICIES: tuple[dict[str, Any], ...] = (
     {"expires": 1000},
     {"max-length": 1},
@@ -55,15 +56,9 @@ class Rules:
         if kind != "bindings":
             own = [each["name"] for each in listed if each["name"].startswith("rota.") and not each.get("exclusive")]
             return [(f"/api/{kind}/%2F/{name}", name) for name in own]
-        return [
-            (
-                f"/api/bindings/%2F/e/{each['source']}/{each['destination_type'][0]}/{quote(each['destination'], safe='')}"
-                f"/{quote(each['properties_key'], safe='')}",
-                f"{each['source']} > {each['destination']}",
-            )
-            for each in listed
-            if each["source"].startswith("rota.")
-        ]
+        # The API cannot change the bindings of a queue that belongs to one connection.
+        own = [each for each in listed if each["source"].startswith("rota.") and each["source"] not in EXCLUSIVE]
+        return [(_binding(each), f"{each['source']} > {each['destination']}") for each in own]
 
     def impose(self, pick: float, seconds: float) -> str:
         """Set a limit or a policy, and remove it after some seconds. A limit meets new connections, and a queue that is gone."""
@@ -91,6 +86,11 @@ class Rules:
         except OSError:
             return False
         return True
+
+
+def _binding(listed: dict[str, str]) -> str:
+    parts = (listed["source"], listed["destination_type"][0], listed["destination"], listed["properties_key"])
+    return "/api/bindings/%2F/e/" + "/".join(quote(part, safe="") for part in parts)
 
 
 def _is_far(name: str) -> bool:
