@@ -12,7 +12,7 @@ from rota.sched.member.lifecycle import set_within, tolerant
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rota.sched.broker.protocol import Link
+    from rota.sched.broker.protocol import Consumer, Link
     from rota.sched.member.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -24,7 +24,10 @@ REST_SECONDS = 2.0
 
 
 async def keep_declared(
-    link: Link, settings: Settings, declare: Callable[[bool], Awaitable[object]], failed: asyncio.Event | None = None
+    link: Consumer,
+    settings: Settings,
+    declare: Callable[[bool], Awaitable[object]],
+    failed: asyncio.Event | None = None,
 ) -> None:
     """Calls `declare` regularly, because RabbitMQ tells no one of a lost binding or delay queue. Runs until it is cancelled.
 
@@ -36,6 +39,7 @@ async def keep_declared(
         failed.clear()
         if link.up:
             await tolerant(log, "cannot declare the queues again", declare(urgent))
+            await tolerant(log, "cannot check the consumers", link.check())  # a queue can vanish without a word to them
         await asyncio.sleep(REST_SECONDS)
 
 

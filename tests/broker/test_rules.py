@@ -16,6 +16,9 @@ from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.rabbitmq.owner import MARK
 from rota.sched.broker.rabbitmq.policies import EFFECTS, matters
 from rota.sched.broker.topology import CONTROL, DEAD, EVENTS, delay_route, rung, work_queue
+from rota.sched.member import broker_care
+from rota.sched.member.lifecycle import until_first
+from rota.sched.member.settings import Settings
 from rota.sched.scheduler.queue_depths import Depths
 
 from tests.broker.test_owner import OURS, path
@@ -256,6 +259,21 @@ async def test_subscriptions_and_the_mark_come_back(broker_url, monkeypatch):
 
         await until_async(marked)
         await consumer.close()
+
+
+async def test_each_member_notices_a_consumer_that_has_vanished_without_a_word(broker_url, monkeypatch):
+    monkeypatch.setattr(broker_care, "LATEST", 0.1)
+    monkeypatch.setattr(broker_care, "REST_SECONDS", 0.05)
+    async with Pair(broker_url) as pair:
+        got = await pair.collect()
+        channel, tag, _ = pair.consumer._tags[MAIL]
+        await channel.calls.call(channel.calls.raw.basic_cancel, consumer_tag=tag)
+        await pair.send("waits")
+        keeping = broker_care.keep_declared(
+            pair.consumer, Settings(), lambda _: pair.consumer.declare_work_queue("mail")
+        )
+        await until_first(keeping, until_async(lambda: got))
+        assert bodies(got) == ["waits"]
 
 
 async def test_a_declaration_restores_the_route_through_the_ladder(broker_url):

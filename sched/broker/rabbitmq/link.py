@@ -19,7 +19,7 @@ from rota.sched.base.errors import RotaError, Unreachable
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone, Got
-from rota.sched.broker.rabbitmq.connection import LoginRefused, Wire, connect, guarded
+from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, Wire, connect, guarded
 from rota.sched.broker.rabbitmq.declare import Declarer
 from rota.sched.broker.rabbitmq.limits import LimitReached, reached
 from rota.sched.broker.rabbitmq.owner import ForeignVhost, claim
@@ -244,11 +244,17 @@ class BrokerLink:
                 await asyncio.wait([wire.lost], timeout=RENEW_SECONDS)
                 if wire.is_open:
                     await self._renew()
-            raise Unreachable(wire.lost.result())
+        except Unreachable:
+            if wire.is_closing or wire.is_closed:  # a call may have failed only because of that
+                await asyncio.wait([wire.lost], timeout=CLOSE_TIMEOUT)
+                if wire.lost.done() and (limit := reached(wire.lost.result())):
+                    raise limit from None
+            raise
         finally:
             self._wire, self._declarer, self.up, self.blocked = None, None, False, False
             self._detach()
             await wire.shut()
+        raise Unreachable(wire.lost.result())
 
     async def _open(self, wire: Wire) -> None:
         """Opens the channels of a subclass."""
