@@ -276,6 +276,21 @@ async def test_each_member_notices_a_consumer_that_has_vanished_without_a_word(b
         assert bodies(got) == ["waits"]
 
 
+async def test_a_consumer_whose_acks_do_not_reach_its_queue_starts_again_but_a_full_one_stays(broker_url):
+    async with Pair(broker_url) as pair:
+        got, epoch = await pair.collect(prefetch=1, ack=False), pair.consumer.epoch
+        await asyncio.gather(pair.send("held"), pair.send("waits"))
+        await until_async(lambda: got)
+        for _ in range(2):
+            await pair.consumer.check()
+        assert pair.consumer.wire.is_open
+        pair.consumer._channels[0].window.drop(got[0].tag)  # the broker does not hear of it
+        for _ in range(2):
+            await pair.consumer.check()
+        await until_async(lambda: len(got) == 2)
+        assert got[1].epoch == epoch + 1
+
+
 async def test_a_declaration_restores_the_route_through_the_ladder(broker_url):
     async with Pair(broker_url) as pair:
         got, calls = await pair.collect(), await Calls.open(pair.publisher.wire)

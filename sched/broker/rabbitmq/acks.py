@@ -19,16 +19,20 @@ class AckWindow:
     __slots__ = ("_open", "_settled")
 
     def __init__(self) -> None:
-        self._open: dict[int, None] = {}  # keeps the order
+        self._open: dict[int, str] = {}  # the queue of each tag, in order
         self._settled: list[int] = []
 
     def __len__(self) -> int:
         """The number of deliveries that the broker still counts as unacknowledged: those that are open or not flushed yet."""
         return len(self._open) + len(self._settled)
 
-    def delivered(self, tag: int) -> None:
+    def delivered(self, tag: int, queue: str = "") -> None:
         """Adds a delivery. Its tag has to be higher than all tags before."""
-        self._open[tag] = None
+        self._open[tag] = queue
+
+    def has(self, queue: str) -> bool:
+        """Whether a delivery from a queue is open."""
+        return queue in self._open.values()
 
     def settle(self, tag: int) -> bool:
         """Settles a delivery, which the next flush acknowledges. Returns False if it is not open."""

@@ -91,6 +91,8 @@ class Consumer(BrokerLink):
         self._tags: dict[str, _Begun] = {}
         self._channels: list[_Channel] = []
         """Empty between two epochs."""
+        self._passed_over: set[str] = set()
+        """The queues that had messages at the last check, and have delivered none since."""
         self._per_channel: int | None = None
         """The broker's limit, once it has named it."""
         self._few_channels = False
@@ -152,12 +154,17 @@ class Consumer(BrokerLink):
     async def check(self) -> None:
         """Connects again if the broker has lost a consumer of this connection. Raises Unreachable.
 
-        The sign is a queue with messages but without any consumer. This is rare, but it would never recover by itself.
+        The sign is a queue with messages but without any consumer, or one that has sent an idle consumer none of its messages since the
+        last check. RabbitMQ 3.10 can do this to a queue that was deleted and declared again at once. It would never recover by itself.
         """
         async with self._changing:
             for queue in list(self._tags):
                 (depth,) = await self.depths([queue])
-                if depth is not None and depth.messages and not depth.consumers:
+                if depth is None or not depth.messages or any(each.window.has(queue) for each in self._channels):
+                    self._passed_over.discard(queue)
+                elif depth.consumers and queue not in self._passed_over:
+                    self._passed_over.add(queue)
+                else:
                     self._give_up(self.wire, f"the broker has forgotten the consumer of {queue}")
                     return
 
@@ -243,7 +250,7 @@ class Consumer(BrokerLink):
         return int(max(1, min(prefetch, self._most_held / 2 / len(self._queues)))), priority
 
     def _detach(self) -> None:
-        self._channels = []
+        self._channels, self._passed_over = [], set()
 
     def _give_up(self, wire: Wire, reason: str) -> None:
         log.warning("%s: connecting again", reason)
@@ -293,7 +300,8 @@ class Consumer(BrokerLink):
 
         def receive(_: Any, method: Any, properties: Any, body: bytes) -> None:
             try:
-                delivered(method.delivery_tag)
+                delivered(method.delivery_tag, queue)
+                self._passed_over.discard(queue)
                 on_message(Delivery(first + method.delivery_tag, epoch, queue, body, properties, method.redelivered))
             except Exception:
                 log.exception("handling a message from %s failed", queue)
