@@ -200,7 +200,9 @@ def client(store: str | None) -> Client:
         user = getpass.getuser()
     except (OSError, KeyError):  # a user without a name, as in some containers
         user = str(os.getuid())
-    return Client.open(settings("store", store=store).store, f"{user}@{socket.gethostname()}")
+    opened = Client.open(settings("store", store=store).store, f"{user}@{socket.gethostname()}")
+    opened.brief = True
+    return opened
 
 
 def need_unix(command: str, instead: str = "") -> None:

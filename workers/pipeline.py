@@ -33,6 +33,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Superseded, Unreachable
 from rota.sched.base.ids import RunKey
+from rota.sched.base.sizes import FEW
 from rota.sched.broker import parked
 from rota.sched.broker.messages import PROBE
 from rota.sched.broker.topology import MAX_DELAY, queue_of
@@ -248,8 +249,13 @@ class Pipeline:
                 raise
             self._execute(batch, begins.begun)
         self._bury(begins)
+        if large := [batch[key] for key, standing in begins.refused.items() if standing.large]:
+            self._inbox.put_back(large)
+            self._refund(large)
+            self.slots.small_batches = len(self.bundle_size) // FEW + 1  # so each queue gets a turn
         for key, standing in begins.refused.items():
-            self._explain(batch[key], standing)
+            if not standing.large:
+                self._explain(batch[key], standing)
 
     def _execute(self, batch: Mapping[RunKey, DeliveredRun], begun: list[Begun]) -> None:
         now, after, pick = time.monotonic(), self.settings.unknown_after, self.pick

@@ -176,6 +176,7 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
         if place is not None:
             members.append(asyncio.create_task(load_server().serve(settings, place, stop)))
         client = AsyncClient(store, "rota dev")
+        client.brief = True
         view, changes = asyncio.create_task(_show(client)), asyncio.create_task(_changed(before))
         ending = asyncio.create_task(stop.wait())
         await asyncio.wait([*members, view, changes, ending], return_when=asyncio.FIRST_COMPLETED)

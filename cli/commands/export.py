@@ -106,6 +106,7 @@ def _write(client: Client, day: str, which: Mapping[str, Any], sink: BinaryIO) -
         raise NotFound(f"there is no history of {day}: `rota export --list` shows the available days")
     packer, digest = zlib.compressobj(9, wbits=31), hashlib.sha256()  # 31 selects the gzip format
     rows = size = 0
+    client.brief = False
 
     def put(packed: bytes) -> int:
         sink.write(packed)

@@ -12,6 +12,7 @@ from rota.cli.files import text_files
 from rota.cli.render import output
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
+from rota.sched.base.sizes import HIGHEST_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -114,6 +115,7 @@ class Rows:
             raise UsageError(
                 f"{self.name} is a drawn table, with a line below its header: save it as CSV, as `psql --csv` does"
             )
+        csv.field_size_limit(HIGHEST_LIMIT)
         written: list[str] = []
         lines = _noted(chain(head[start + 1 :], self._lines), written)
         number = start + 1

@@ -82,6 +82,7 @@ def run_top(store_url: str, interval: float, broker: str | None, filters: Mappin
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise UsageError("rota top needs a terminal: use `rota top --json` in scripts")
     client = Client.open(store_url)
+    client.brief = True
     top = Top(client, store_url, filters)
     feed = Feed(top, interval)
     title = f"{client.store.masked_url}   {mask(broker)}" if broker else client.store.masked_url

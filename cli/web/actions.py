@@ -19,6 +19,7 @@ from rota.cli.web.formats import label, of_jobs
 from rota.cli.web.run_lists import LISTS, MOST, selection
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
+from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.client.members import dead_below
 from rota.sched.model.filters import one_line
 from rota.sched.model.limits.held import is_untouched
@@ -63,7 +64,8 @@ async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
     row = view.job or next(filter(is_untouched, view.runs), None)
     if row is None:
         raise UsageError("this job has ended, so it cannot be changed")
-    values = {"queue": row["queue"], "args": json.dumps(row["args"], ensure_ascii=False)}
+    args = json.dumps(row["args"], ensure_ascii=False)
+    values = {"queue": row["queue"], "args": args if len(args) <= LARGE else LEFT_OUT_JSON}
     if isinstance(schedule := row.get("schedule"), dict) and schedule:
         known = {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
         names = ("cron" if "cron" in schedule else "every", "tz", "misfire", "overlap")

@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 class Reader(AsyncClient):
     """The console's client. It adds cheaper forms of three requests, because an open page repeats them every few seconds."""
 
+    brief = True
+
     @request
     def examine(self, target: str, status: StatusView) -> Plan[tuple[JobView, list[Reason]]]:
         """The results of `get` and `explain`. It counts the members of a batch only once."""

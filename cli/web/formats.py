@@ -13,6 +13,7 @@ from markupsafe import Markup
 from rota.cli.render import output, rows
 from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
+from rota.sched.base.sizes import LARGE
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.limits.held import is_paused
@@ -149,8 +150,9 @@ def lasted(run: Row, now: str) -> str:
 
 
 def as_json(value: Any) -> str:
-    """A JSON value on several lines."""
-    return json.dumps(value, ensure_ascii=False, indent=2)
+    """A JSON value on several lines. Of a large one, only the beginning."""
+    text = json.dumps(value, ensure_ascii=False, indent=2)
+    return text if len(text) <= LARGE else f"{text[:LARGE]}…\n`rota show --json` prints the rest."
 
 
 def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:

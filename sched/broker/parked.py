@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused, Unreachable
+from rota.sched.base.sizes import body_limit
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing, Publish
 from rota.sched.broker.topology import (
     COMMAND_QUEUE,
@@ -47,8 +48,6 @@ USER_HEADER = "x-rota-user"
 """The AMQP user who sent the original. The copy cannot keep this `user_id`, because RabbitMQ compares it with the login."""
 SIZE_HEADER = "x-rota-size"
 """The size of the original in bytes, if the copy was truncated."""
-KEPT = 1024 * 1024
-"""The longest body that is kept, in bytes. Longer messages are never valid."""
 
 REMEDY = (
     "`rota parked list` shows them. `rota parked replay` sends them again once the cause is fixed, `rota parked drop` removes "
@@ -105,9 +104,9 @@ def _copy(delivery: Delivery, reason: str, login: str) -> Outgoing:
     }
     if user := sender(old, login):
         headers[USER_HEADER] = user
-    if len(delivery.body) > KEPT:
+    if len(delivery.body) > (kept := body_limit()):  # a longer message is not valid
         headers[SIZE_HEADER] = len(delivery.body)
-    return _again(PARKED, "", delivery.body[:KEPT], old, headers)
+    return _again(PARKED, "", delivery.body[:kept], old, headers)
 
 
 def newest_death(headers: Mapping[str, Any] | None) -> Mapping[str, Any]:

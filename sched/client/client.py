@@ -90,7 +90,7 @@ class Client(Requests, Blocking):
         return self._do(plans.single(txn))
 
     def _rows(self, listing: Listing[T]) -> Rows[T]:
-        return Rows(listing, lambda: self._do(listing.next_page(self.store)))
+        return Rows(listing, self.store, self._do, brief=self.brief)
 
     def _do(self, plan: Plan[T]) -> T:
         return run_now(plans.relay(plan, self._carry_out))
@@ -134,7 +134,7 @@ class AsyncClient(Requests, Awaited):
         return await self._do(plans.single(txn))
 
     def _rows(self, listing: Listing[T]) -> AsyncRows[T]:
-        return AsyncRows(listing, lambda: self._do(listing.next_page(self.store)))
+        return AsyncRows(listing, self.store, self._do, brief=self.brief)
 
     async def _do(self, plan: Plan[T]) -> T:
         return await run_awaited(plans.relay(plan, self._carry_out))

@@ -15,6 +15,8 @@ from rota.sched.base.ids import id_range
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.job import JobRef
 from rota.sched.model.states import OUTCOMES, STATES
+from rota.sched.store.common.large_args import is_brief, whole
+from rota.sched.store.transaction import transaction
 from rota.sched.store.views import JOB_STATES, Filter
 
 if TYPE_CHECKING:
@@ -55,6 +57,10 @@ class Listing(Generic[T_co]):
             return [row | {"state": row.get("outcome", "dead")} for row in rows]
         return rows
 
+    def whole(self, store: Store, row: Any) -> Plan[Any]:
+        """Reads the large arguments of a row. Returns None if the row has left the list."""
+        return (yield transaction(reads=True)(whole)(store, self._kind, row))
+
 
 class _Search:
     _listing: Listing[Any]
@@ -66,12 +72,19 @@ class _Search:
 
 
 class Rows(_Search, Iterator[T_co]):
-    """The rows of a list. Between two pages it holds nothing of the store, so a loop can leave it at any time."""
+    """The rows of a list. Between two pages it holds nothing of the store, so a loop can leave it at any time.
 
-    def __init__(self, listing: Listing[T_co], read: Callable[[], Sequence[T_co]]) -> None:
+    It reads large arguments one row at a time, when the loop reaches that row.
+    """
+
+    def __init__(self, listing: Listing[T_co], store: Store, do: Callable[[Plan[Any]], Any], *, brief: bool) -> None:
         def rows() -> Generator[T_co]:
             while not listing.ended:
-                yield from read()
+                for row in do(listing.next_page(store)):
+                    if brief or not is_brief(row):
+                        yield row
+                    elif found := do(listing.whole(store, row)):
+                        yield found
 
         self._listing, self._rows = listing, rows()
 
@@ -86,11 +99,16 @@ class Rows(_Search, Iterator[T_co]):
 class AsyncRows(_Search, AsyncIterator[T_co]):
     """The asyncio version of `Rows`."""
 
-    def __init__(self, listing: Listing[T_co], read: Callable[[], Awaitable[Sequence[T_co]]]) -> None:
+    def __init__(
+        self, listing: Listing[T_co], store: Store, do: Callable[[Plan[Any]], Awaitable[Any]], *, brief: bool
+    ) -> None:
         async def rows() -> AsyncGenerator[T_co]:
             while not listing.ended:
-                for row in await read():
-                    yield row
+                for row in await do(listing.next_page(store)):
+                    if brief or not is_brief(row):
+                        yield row
+                    elif found := await do(listing.whole(store, row)):
+                        yield found
 
         self._listing, self._rows = listing, rows()
 

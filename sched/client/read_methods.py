@@ -151,6 +151,8 @@ class ReadMethods(Base):
     def last_runs(self, jobs: Iterable[str | JobRef], limit: int = 20) -> Plan[dict[str, list[RunRow]]]:
         """Returns the last runs that have ended or died, for each of several jobs by its id. The latest tick comes first.
 
+        Large arguments may be left out.
+
             past = client.last_runs(job["id"] for job in client.schedules(queue="mail"))
 
         Args:

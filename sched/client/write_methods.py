@@ -103,7 +103,8 @@ class WriteMethods(Base):
 
             client.submit_many(send_invoice.call(invoice_id=n) for n in range(5000))
 
-        Each batch is stored completely or not at all. Raises the same errors as `submit`.
+        Jobs with large arguments form smaller batches, of about 16 MiB. Each batch is stored completely or not at all.
+        Raises the same errors as `submit`.
 
         Args:
             items: calls, (call, when) tuples, or `Submission` objects for jobs with options.

@@ -16,6 +16,7 @@ from rota.sched.base.arguments import check_text
 from rota.sched.base.durations import instant
 from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.base.ids import new_job_id
+from rota.sched.base.sizes import body_limit
 from rota.sched.base.tracing import following, from_headers
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
 from rota.sched.broker.parked import USER_HEADER, sender
@@ -130,9 +131,9 @@ def answerable(reply_to: object, user: str) -> bool:
 
 
 def _parse(body: bytes) -> dict[str, Any]:
-    if len(body) > BODY_LIMIT:
-        remedy = "pass a reference to large data, and divide a long list of needs"
-        raise UsageError(f"the body has {len(body)} bytes, the limit is {BODY_LIMIT}: {remedy}")
+    if len(body) > BODY_LIMIT and len(body) > (limit := body_limit()):
+        remedy = "pass a reference to large data, divide a long list of needs, or raise ROTA_MAX_ARGS of the schedulers"
+        raise UsageError(f"the body has {len(body)} bytes, the limit is {limit}: {remedy}")
     try:
         value = json.loads(body.decode(), parse_constant=_no_constant)
     except (ValueError, RecursionError) as error:

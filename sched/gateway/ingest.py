@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import deprecation
 from rota.sched.base.errors import Refused, RotaError, Unreachable
+from rota.sched.base.sizes import HIGHEST_LIMIT
 from rota.sched.broker.topology import COMMAND_QUEUE
 from rota.sched.gateway import commands
 from rota.sched.gateway.commands import SubmitCommand
@@ -42,15 +43,18 @@ class Ingest(Inbox):
     """An event for which the first batch waits."""
 
     async def flush(self, batch: list[Delivery]) -> None:
-        """Carries out a batch in its order: successive submits in one statement, the other commands one by one."""
+        """Carries out a batch in its order: successive submits in one statement, up to 16 MiB, and the other commands one by one."""
         if self.after is not None:
             await self.after.wait()
         deprecation.outlet.set(deprecation.log_once)
         submits: list[tuple[Delivery, SubmitCommand]] = []
+        size = 0
         for delivery in batch:
             await asyncio.sleep(0)  # lets the event loop dispatch runs in between
-            if delivery.properties.type != "job.submit":  # it may be about one of these jobs
+            size += len(delivery.body)
+            if size > HIGHEST_LIMIT or delivery.properties.type != "job.submit":  # it may be about one of these jobs
                 await self._submit(submits)
+                size = len(delivery.body)
             command = None
             with self._alone(delivery):
                 command = commands.read(delivery, self._publisher.login)

@@ -13,6 +13,7 @@ from rota.sched.base.arguments import check_filled, quoted
 from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
+from rota.sched.base.sizes import ARGS_LIMIT, checked_limit, parse_size
 from rota.sched.base.weights import parse_queues
 
 if TYPE_CHECKING:
@@ -34,7 +35,6 @@ _NUMBERS = {
     "bundle": (0, 500),
     "confirm_window": (1, 100_000),
 }
-_SIZE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])(i?))?b?", re.ASCII | re.IGNORECASE)
 _LEAST_MEMORY = 10_000_000
 """No Python process is smaller. A lower limit is a number that lacks its unit."""
 _NAMESPACE = re.compile(r"[A-Za-z0-9_-]{1,30}", re.ASCII)
@@ -73,6 +73,8 @@ class Settings:
     """A new process replaces a worker process or an isolated process that has begun this many runs. 0 means never."""
     max_memory: int = 0
     """A new process replaces a worker process or an isolated process that uses more memory, such as `500MB` or `2GiB`. 0 means never."""
+    max_args: int = ARGS_LIMIT
+    """Size limit of a job's arguments, from `1MiB` to `16MiB`. Each process that submits reads it, also your own program."""
     queues: tuple[str, ...] = ()
     """Queues that a worker serves, separated by commas, each with an optional weight: `urgent:8,bulk`. Default: those of its handlers."""
     prefetch: int = 0
@@ -126,6 +128,7 @@ class Settings:
         for name, (low, high) in _NUMBERS.items():
             object.__setattr__(self, name, _number(name, getattr(self, name), low, high))
         object.__setattr__(self, "max_memory", _memory(self.max_memory))
+        object.__setattr__(self, "max_args", checked_limit(self.max_args))
         for name in ("web_operators", "web_names"):
             object.__setattr__(self, name, _names(getattr(self, name)))
         object.__setattr__(self, "web_prefix", path_prefix(self.web_prefix, "ROTA_WEB_PREFIX"))
@@ -256,11 +259,8 @@ def _check_namespace(name: str) -> None:
 
 def _memory(value: object) -> int:
     """Returns a size such as `500MB` or `2GiB` in bytes."""
-    if match := _SIZE.fullmatch(str(value).strip()):
-        number, prefix, binary = match.groups()
-        size = float(number) * (1024 if binary else 1000) ** " kmgt".index((prefix or " ").lower())
-        if size == 0 or size >= _LEAST_MEMORY:
-            return int(size)
+    if (size := parse_size(value)) is not None and (size == 0 or size >= _LEAST_MEMORY):
+        return size
     raise UsageError(
         f"ROTA_MAX_MEMORY is {quoted(value)}: give 10MB or more with a unit, such as 500MB or 2GiB, or 0 for no limit"
     )

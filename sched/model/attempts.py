@@ -67,6 +67,7 @@ class Standing(NamedTuple):
     locked: another transaction has locked the run, so the store has skipped the write. The worker tries again later.
     early: the run may begin only after `seconds`, because of a rate.
     suspect: the run could begin, but it is a suspect, and the worker has asked for none.
+    large: the run has large arguments, so it begins only in a batch of FEW runs.
     """
 
     state: State | None
@@ -79,6 +80,7 @@ class Standing(NamedTuple):
     locked: bool = False
     early: bool = False
     suspect: bool = False
+    large: bool = False
 
 
 class Begins(NamedTuple):

@@ -10,7 +10,7 @@ from rota.sched.base import storable
 from rota.sched.base.errors import UsageError
 from rota.sched.model.edits import Definition, differences
 from rota.sched.model.policy import NO_POLICY, Policy
-from rota.sched.model.request import args_text
+from rota.sched.model.request import stored_text
 from rota.sched.timing.backlog import Backlog
 from rota.sched.timing.schedule import Schedule
 from rota.sched.timing.ticks import first_tick, next_tick
@@ -104,7 +104,7 @@ def difference(row: Mapping[str, Any] | None, job: NewJob) -> Applied | None:
     if row is None:
         return Applied(name, "added", {}, {"handler": job.handler, **new.to_json()})
     old = _definition(row)
-    if old == replace(new, args=args_text(storable.loads(new.args))):  # no store keeps the sign of -0.0
+    if old == replace(new, args=stored_text(storable.loads(new.args))):  # no store keeps the sign of -0.0
         return None
     before, after = differences(old, new)
     for field in ("handler", "tenant"):
@@ -119,5 +119,5 @@ def _definition(row: Mapping[str, Any]) -> Definition:
         policy = Policy.from_json(row["policy"])
     except (UsageError, TypeError):
         policy = NO_POLICY
-    args = args_text(json.loads(args_text(row["args"])))
+    args = stored_text(json.loads(stored_text(row["args"])))
     return Definition(row["handler"], row["queue"], row["tenant"], args, stored_schedule(row["schedule"]), policy)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
+from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, for_record
 from rota.sched.base.storable import loads
 from rota.sched.model import request as requests
 from rota.sched.model.policy import OWN, Policy, given
@@ -229,8 +230,8 @@ def check_new_args(args: Mapping[str, Any] | None, some: Mapping[str, Any] | Non
 
 
 def with_args(old: str, some: Mapping[str, Any]) -> str:
-    """Stored arguments with new values for some, as JSON text."""
-    return requests.args_text({**loads(old), **some})
+    """Stored arguments with new values for some, as JSON text. Those that needed the setting once do not need it again."""
+    return requests.args_text({**loads(old), **some}, HIGHEST_LIMIT if len(old.encode()) > ARGS_LIMIT else ARGS_LIMIT)
 
 
 def dropped_args(stored: Iterable[str], args: Mapping[str, Any] | None) -> tuple[str, ...]:
@@ -347,6 +348,7 @@ def differences(old: Definition, new: Definition) -> tuple[dict[str, Any], dict[
     """Returns the fields that differ, with their old and new values. None stands for a field that a definition does not have."""
     before, after = old.to_json(), new.to_json()
     names = sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
+    before["args"], after["args"] = for_record(old.args), for_record(new.args)
     return {name: before.get(name) for name in names}, {name: after.get(name) for name in names}
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import sys
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -19,6 +20,7 @@ from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
+from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, args_limit
 from rota.sched.base.tracing import current
 from rota.sched.model.inheritance import INHERITANCE, carried
 from rota.sched.model.job import Call, NewJob, OnConflict
@@ -40,7 +42,7 @@ if TYPE_CHECKING:
 
 
 JSON_LIMIT = 64 * 1024
-"""The size limit of arguments, results and checkpoints, in bytes of JSON (UTF-8)."""
+"""The size limit of results and checkpoints, in bytes of JSON (UTF-8)."""
 SCOPE_LIMIT = 600
 REASON_LIMIT = 500
 """The longest reason or note, in characters."""
@@ -222,22 +224,32 @@ def new_jobs(items: Iterable[Submittable], shared: JobGraph | None = None) -> li
     return jobs
 
 
-def args_text(args: Mapping[str, Any]) -> str:
-    """Returns arguments as canonical JSON, with sorted keys and no spaces. Raises UsageError if they are not JSON or too long."""
+def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
+    """Returns arguments as canonical JSON, with sorted keys and no spaces. Raises UsageError if they are not JSON or too long.
+
+    allowed: the size that passes whatever the setting is.
+    """
     if not isinstance(args, dict):
         raise UsageError(f"args {quoted(args)} are not an object: give one with a member for each argument")
-    if (text := _simple_text(args)) and len(text) <= JSON_LIMIT:
+    if (text := _simple_text(args)) and len(text) <= allowed:
         return text
     try:
         text = _dumps(args)
     except (TypeError, ValueError, RecursionError):
         text = ""  # check_json finds the invalid value
     size = len(text.encode(errors="surrogatepass"))
-    if size > JSON_LIMIT:  # before check_json, which takes ten times as long
+    if size > allowed and size > (limit := args_limit()):  # before check_json, which takes ten times as long
         remedy = "store them elsewhere and pass a reference"
-        raise UsageError(f"args have {size} bytes of JSON, the limit is {JSON_LIMIT}: {remedy}")
+        if size <= HIGHEST_LIMIT:
+            remedy += ", or raise ROTA_MAX_ARGS, to 16MiB at most, in the process that stores the job"
+        raise UsageError(f"args have {size} bytes of JSON, the limit is {max(limit, allowed)}: {remedy}")
     check_json(args, "args")
     return text
+
+
+def stored_text(args: Mapping[str, Any]) -> str:
+    """As `args_text`, for arguments that the store has already. No limit applies to them."""
+    return args_text(args, sys.maxsize)
 
 
 _string = json.JSONEncoder(ensure_ascii=False).encode

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, assert_never
 
 from rota.sched.base.durations import seconds_between, shifted
 from rota.sched.base.ids import RunKey
+from rota.sched.base.sizes import for_record
 from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Begun, Death, Dispatch, End, Standing, entry, with_error
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
@@ -395,7 +396,7 @@ class Run(NamedTuple):
         """The dead run runs again at `ready`, with all its attempts."""
         entry = {"at": now, "by": by, "died_at": self.ended_at, "reason": self.reason, "attempts": self.attempt}
         if args is not None:
-            entry["args"] = json.loads(self.args)
+            entry["args"] = for_record(self.args)
         return Run(
             *self.key,
             "waiting",

@@ -14,6 +14,7 @@ from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.needs import is_waiting
 from rota.sched.store.common.changes import Changing, carry_out
 from rota.sched.store.common.find_job import describe, find_job
+from rota.sched.store.common.large_args import first_whole
 from rota.sched.store.common.limits import add_waits, change_limits
 from rota.sched.store.common.limits.declarations import Declaring, announce_handlers
 from rota.sched.store.common.limits.find_turns import Looking
@@ -131,10 +132,10 @@ class BaseStore(Capabilities):
     def show(self: Statements, job: str, tick: str | None = None, past: int = 20) -> Steps[JobView]:
         job_id = yield from find_job(self, job)
         which = Filter(job=job_id, tick=tick, limit=None)
-        jobs = yield from self.rows("job", which)
-        runs = yield from self.rows("run", which)
-        dead = yield from self.rows("dead", which)
-        history = yield from self.rows("history", replace(which, limit=past))
+        jobs = yield from first_whole(self, "job", which)
+        runs = yield from first_whole(self, "run", which)
+        dead = yield from first_whole(self, "dead", which)
+        history = yield from first_whole(self, "history", replace(which, limit=past))
         yield from add_waits(self, runs)
         if tick and not (jobs or runs or dead or history):
             name = short(job_id)

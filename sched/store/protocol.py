@@ -169,6 +169,8 @@ class Working(Protocol):
 
         A store may take the further keyword `suspects`, which is True by default. With False, it refuses the runs that have lost two
         workers, and marks them as `suspect`. Without this keyword, workers cannot keep such runs apart from others.
+
+        With more than FEW `refs`, a store may refuse the runs that have large arguments, and mark them as `large`.
         """
 
     def settle(self, ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:

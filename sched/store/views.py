@@ -194,6 +194,11 @@ class Filter(Selection):
     recent: bool = False
     limit: int | None = 50
 
+    @property
+    def whole(self) -> bool:
+        """Whether the filter asks for one row, which has all its arguments. In other lists, a store may replace large ones by LEFT_OUT."""
+        return self.limit == 1 and len(self.jobs or ()) <= 1
+
 
 def causes(deaths: Iterable[Sequence[Any]], *, exact: bool = False) -> list[Row]:
     """Groups deaths whose reasons differ only in hosts, addresses, paths and ids. The cause of the latest death comes first.

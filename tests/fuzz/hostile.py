@@ -108,5 +108,5 @@ BODIES: dict[str, bytes] = {
     "body: not JSON": b"<job/>",
     "body: nested object": b'{"a":' * 900 + b"1" + b"}" * 900,
     "body: pickle": b"\x80\x04K\x01.",
-    "body: too long": b'"' + b"x" * 300_000 + b'"',
+    "body: too long": b'"' + b"x" * 4_200_000 + b'"',
 }

@@ -53,6 +53,14 @@ def lines(path):
     return [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
 
 
+def test_large_arguments_are_exported_but_not_listed(rota, day, house, tmp_path):
+    house.sql(f"delete from {TABLE} where result > '1'")
+    house.sql(f"update {TABLE} set args = jsonb_build_object('text', repeat('x', 200000))")
+    assert rota("export", "--day", day, "--out", "all.gz").exit_code == 0
+    assert [run["args"] for run in lines(tmp_path / "all.gz")] == [{"text": "x" * 200_000}] * 2
+    assert rota("runs", "--history", "--json").stdout.count("large arguments, left out") == 2
+
+
 def test_a_day_is_exported_completely_and_in_the_format_of_rota_runs(rota, day, tmp_path):
     done = rota("export", "--day", day, "--json")
     assert done.exit_code == 0, done.output

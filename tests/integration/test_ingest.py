@@ -9,6 +9,7 @@ import psycopg
 import pytest
 from rota.sched.base.errors import Unreachable
 from rota.sched.base.ids import new_job_id
+from rota.sched.base.sizes import ARGS_LIMIT
 from rota.sched.broker.rabbitmq import Consumer, Publisher
 from rota.sched.broker.work import encode
 from rota.sched.gateway import commands
@@ -16,7 +17,7 @@ from rota.sched.gateway.commands import BODY_LIMIT
 from rota.sched.gateway.ingest import Ingest
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.request import JSON_LIMIT, new_job
+from rota.sched.model.request import new_job
 from rota.sched.scheduler.dead_letters import Collector
 from rota.sched.store import open_store
 from rota.sched.store.values import NewMember
@@ -244,7 +245,7 @@ HOSTILE = [
     ("job.submit", b"[" * 3000, {}),
     ("job.submit", submit(json.loads("[" * 900 + "]" * 900)), {}),
     ("job.submit", b'{"handler": "send", "args": {"to": ' + b"9" * 5000 + b"}}", {}),
-    ("job.submit", submit("x" * 300_000), {}),
+    ("job.submit", submit("x" * ARGS_LIMIT), {}),
     ("job.submit", submit("\ud800"), {}),
     ("job.submit", submit(when={"cron": "0 2 * * *", "exclude": [1] * 50_000}), {}),
     ("job.submit", submit(when={"cron": "0 2 * * *", "tz": "x" * 100_000}), {}),
@@ -321,8 +322,8 @@ async def test_a_command_over_the_size_limit_is_rejected_without_being_parsed(st
     async with scheduler(store_url, broker_url):
         service.publish(b"x" * (BODY_LIMIT + 1), message_id="m1")
         assert f"the limit is {BODY_LIMIT}" in (await answer(service))[1]["error"]["message"]
-        arguments = "\N{CYRILLIC SMALL LETTER A}" * (JSON_LIMIT // 2 - 10)
-        assert len(json.dumps(arguments)) > 2.9 * JSON_LIMIT
+        arguments = "\N{CYRILLIC SMALL LETTER A}" * (ARGS_LIMIT // 2 - 10)
+        assert len(json.dumps(arguments)) > 2.9 * ARGS_LIMIT
         service.publish(submit(arguments), message_id="m2")
         assert (await answer(service))[1]["ok"]
 

@@ -103,7 +103,7 @@ SHARED = Submission(send.call(to="a"))
     ("options", "message"),
     [
         ({"needs": [Submission(send.call(to=to), needs=[SHARED]) for to in "bc"]}, "needed twice.*submit it first"),
-        ({"needs": [send.call(to="x" * 60_000)] * 5}, "limit of a command.*several batches"),
+        ({"needs": [send.call(to="x" * 1_000_000)] * 5}, "limit of a command.*several batches"),
         ({"needs": [(send.call(to="a"), every("1h"))]}, "item 0: send has a schedule"),
         ({"needs": [7]}, "item 0: 7 is not a call"),
         ({"regardless": True}, "give needs"),

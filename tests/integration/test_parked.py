@@ -9,7 +9,8 @@ from contextlib import aclosing
 import pika
 import pytest
 from rota.cli.main import app
-from rota.sched.broker.parked import KEPT, parked, replay, traced
+from rota.sched.base.sizes import body_limit
+from rota.sched.broker.parked import parked, replay, traced
 from rota.sched.broker.rabbitmq import Publisher
 from rota.sched.broker.rabbitmq.publisher import MAX_BODY
 from rota.sched.broker.topology import DEAD, PARKED, delay_route, work_queue
@@ -47,7 +48,7 @@ def test_a_message_that_is_too_big_to_be_copied_does_not_stop_its_queue(fleet, q
     fleet.until("the message to be parked", lambda: ready(fleet.env["ROTA_BROKER"], PARKED) == 1)
     with channel(fleet.env["ROTA_BROKER"]) as taking:
         _, properties, body = taking.basic_get(PARKED)
-    assert (properties.headers["x-rota-size"], len(body)) == (MAX_BODY + 1, KEPT)
+    assert (properties.headers["x-rota-size"], len(body)) == (MAX_BODY + 1, body_limit())
     assert properties.headers["x-rota-queue"] == queue
     fleet.rota("submit", "noop")
     fleet.until("the next run", lambda: fleet.value("select count(*) from rota.history") == 2)

@@ -9,9 +9,9 @@ import pytest
 from psycopg.rows import dict_row
 from psycopg.types.json import Jsonb
 from rota import Client, after, at
+from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT
 from rota.sched.model.job import Call
 from rota.sched.model.names import HandlerRow
-from rota.sched.model.request import JSON_LIMIT
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL
 
 from tests import trust
@@ -111,7 +111,7 @@ def test_concurrent_submits_with_one_key_store_one_job(client, db, house, store_
         ({"handler": "send"}, "more than one app: give its full name, billing.send or shop.send"),
         ({"queue": "mial"}, "queue 'mial' is unknown"),
         ({"args": [1]}, r"args is \[1\]: give a JSON object"),
-        ({"args": {"text": "x" * JSON_LIMIT}}, f"more than {JSON_LIMIT} bytes"),
+        ({"args": {"text": "x" * ARGS_LIMIT}}, f"{ARGS_LIMIT + 11} bytes of JSON, which is more than 1 MiB"),
         ({"tenant": "a b"}, "tenant 'a b' is not a name"),
         ({"handler": ""}, "handler '' is unknown"),
         ({"queue": ""}, "queue '' is unknown"),
@@ -128,9 +128,11 @@ def test_an_invalid_submit_fails_with_a_remedy(db, house, more, message):
     assert house.stored() == 0
 
 
-def test_arguments_of_exactly_the_longest_size_are_accepted(db):
+@pytest.mark.parametrize(("setting", "limit"), [("", ARGS_LIMIT), ("2MiB", 2 * ARGS_LIMIT), ("1GB", HIGHEST_LIMIT)])
+def test_arguments_of_exactly_the_longest_size_are_accepted(db, setting, limit):
+    db.execute("select set_config('rota.max_args', %s, false)", [setting])
     args = {"n": [1] * 1000, "text": ""}
-    args["text"] = "x" * (JSON_LIMIT - len(json.dumps(args, separators=(",", ":"))))
+    args["text"] = "x" * (limit - len(json.dumps(args, separators=(",", ":"))))
     submit(db, args=args)
     args["text"] += "x"
     with pytest.raises(psycopg.Error, match="more than"):

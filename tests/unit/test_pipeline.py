@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 from rota import NoRetry, Retry
 from rota.sched.base.errors import Superseded, Unreachable, UsageError
+from rota.sched.base.sizes import FEW, LARGE
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.topology import MAX_DELAY, delay_route
 from rota.sched.handlers.handler import Handler
@@ -134,6 +135,25 @@ async def test_no_runs_pile_up_behind_one_with_a_rate_that_waits_for_a_thread(cl
     assert free.room() == 3
     bench.attempt.started = clock.now
     assert free.room() == 53
+
+
+async def test_large_arguments_come_back_in_a_small_batch_and_none_begins_ahead_of_its_slot(clock):
+    bench = Bench()
+    free = bench.pipeline.slots
+    free._short.extend([clock.now] * 500)
+    await bench.begin(Begins([], bench.stands("waiting", 1, large=True)))
+    assert (bench.consumer.settled, bench.pipeline.waiting, free.worth_beginning()) == ([], 1, FEW)
+    large = [a_delivered_attempt() for _ in range(4)]
+    for attempt in large:
+        attempt.run = attempt.run._replace(args=json.dumps({"text": "x" * LARGE}))
+    free.fill(large)
+    assert free.room() == 0
+    large[0].over = True
+    assert free.worth_beginning() == 1
+    for attempt in large:
+        attempt.over = True
+    free.fill([bench.attempt])
+    assert free.room() > 400
 
 
 async def test_a_run_that_the_store_begins_is_executed():

@@ -72,7 +72,7 @@ def test_the_order_of_arguments_does_not_change_the_request():
         ({"a": {1: 2}}, r"args\.a has the key 1"),
         ({"a": {1, 2}}, r"args\.a is \{1, 2\}, a set"),
         ({"a": 1 << 5000}, r"args\.a is a whole number of more than"),
-        ({"a": "x" * 70_000}, "args have 700.. bytes of JSON, the limit is 65536"),
+        ({"a": "x" * 1_100_000}, "args have 11000.. bytes of JSON, the limit is 1048576: .* raise ROTA_MAX_ARGS"),
         ([1], "are not an object"),
     ],
 )
@@ -262,7 +262,7 @@ def test_a_commands_message_id_is_its_default_key_and_the_sender_is_the_keys_sco
         (b'{"handler": "send"}', {"reply_to": "rota.jobs"}, "a queue that RabbitMQ named"),
         (b'{"handler": "send", "when": {"at": "2030-01-01T00:00:00"}}', {}, "offset"),
         (b'{"handler": "send", "surprise": 1}', {}, "surprise"),
-        (b" " * 600_000, {}, "600000 bytes"),
+        pytest.param(b" " * 4_200_000, {}, "4200000 bytes", id="too long"),
         (b"{}", {"type": "job.cancel", "user_id": "web"}, "id"),
         (b"{}", {"type": "job.redrive", "user_id": "web"}, "no dead runs selected"),
     ],

@@ -30,6 +30,8 @@ def test_queues_are_a_list_of_names(text):
         ("ROTA_CONCURRENCY", "0"),
         ("ROTA_CONCURRENCY", "1.5"),
         ("ROTA_PREFETCH", "65536"),
+        ("ROTA_MAX_ARGS", "64KiB"),
+        ("ROTA_MAX_ARGS", "17MiB"),
         ("ROTA_HISTORY_KEEP", "59m"),
         ("ROTA_LEASE", "soon"),
         ("ROTA_BEAT", "0"),

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
+from rota.sched.base.sizes import HIGHEST_LIMIT
 from rota.sched.store.common.submit import all_or_none, submit_jobs
 
 if TYPE_CHECKING:
@@ -32,24 +33,29 @@ class Pending:
 
     size: in bytes, with the arguments of the jobs.
     known: the job of each `Submission` among them, so that all calls of a run form one graph.
+    args: the bytes of these arguments. They have a limit of their own, within which every job fits.
     """
 
     writes: list[Write] = field(default_factory=list)
     jobs: list[NewJob] = field(default_factory=list)
     size: int = 0
     known: Known = field(default_factory=dict)
+    args: int = 0
 
     def __len__(self) -> int:
         return len(self.writes) + len(self.jobs)
 
     def add(self, more: Pending) -> Pending:
         """Adds all of `more`, or raises UsageError. Returns the sum."""
-        check_limits(len(self.writes) + len(self.jobs) + len(more.writes) + len(more.jobs), self.size + more.size)
+        args = self.args + more.args
+        number = len(self.writes) + len(self.jobs) + len(more.writes) + len(more.jobs)
+        check_limits(number, self.size + more.size - args, args)
         if self is NOTHING:
             return more
         self.writes += more.writes
         self.jobs += more.jobs
         self.size += more.size
+        self.args = args
         self.known |= more.known
         return self
 
@@ -58,11 +64,16 @@ NOTHING = Pending()
 """All attempts without writes share this."""
 
 
-def check_limits(number: int, size: int) -> None:
-    if number > MOST_WRITES or size > MOST_BYTES:
+def check_limits(number: int, size: int, args: int = 0) -> None:
+    if number > MOST_WRITES:
         what = f"{number} writes, the limit is {MOST_WRITES}"
-        what = what if number > MOST_WRITES else f"{size} bytes of writes, the limit is {MOST_BYTES}"
-        raise UsageError(f"the run would have {what}: write and submit in ctx.transaction(), which has no limit")
+    elif size > MOST_BYTES:
+        what = f"{size} bytes of writes, the limit is {MOST_BYTES}"
+    elif args > HIGHEST_LIMIT:
+        what = f"{args} bytes of arguments of new jobs, the limit is {HIGHEST_LIMIT}"
+    else:
+        return
+    raise UsageError(f"the run would have {what}: write and submit in ctx.transaction(), which has no limit")
 
 
 def hand_over(

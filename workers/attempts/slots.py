@@ -9,6 +9,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rota.sched.base.sizes import FEW, LARGE
 from rota.workers.runtime.garbage import Threshold
 
 if TYPE_CHECKING:
@@ -51,6 +52,10 @@ class Slots:
         """The times when short runs ended within the last 0.1 s. The same number of runs may begin before slots are free."""
         self._paced: list[Attempt] = []
         """Attempts with a rate that have not started yet. No further runs may pile up behind them, and then start together."""
+        self.small_batches = 0
+        """The number of next batches that have FEW runs at most. The store begins runs with large arguments only in such a batch."""
+        self._large: list[Attempt] = []
+        """Attempts with large arguments. None begins ahead of its slot, so at most `concurrency` of them wait or execute."""
         self._threshold = Threshold()
 
     def room(self) -> int:
@@ -64,12 +69,19 @@ class Slots:
         spared = len(self.locked) + self.spared()
         self._paced = [each for each in self._paced if not (each.started or each.released)]
         ahead = 0 if self._paced else len(self._short)
-        return min(BATCH, max(0, self.concurrency + ahead + spared - len(self.running)))
+        return min(self._most(), max(0, self.concurrency + ahead + spared - len(self.running)))
+
+    def _most(self) -> int:
+        """The size limit of the next batch."""
+        self._large = [each for each in self._large if not (each.over or each.released)]
+        if self._large and (left := self.concurrency - len(self._large)) < FEW:
+            return max(0, left)
+        return FEW if self.small_batches else BATCH
 
     def worth_beginning(self) -> int:
         """The room, or 0 while it is so small that it should grow first. All slots are busy then, and runs that have begun wait for them."""
         room = self.room()
-        return room if self._paced or room >= min(len(self._short) // 2, BATCH // 5) else 0
+        return room if self._paced or room >= min(len(self._short) // 2, BATCH // 5, self._most()) else 0
 
     def full(self, seconds: float) -> bool:
         """Whether all slots are busy, and no run has begun or ended for this many seconds."""
@@ -78,6 +90,10 @@ class Slots:
     def fill(self, attempts: list[Attempt]) -> None:
         self.running.update({(each.run.key, each.run.fence): each for each in attempts})
         self._paced += [each for each in attempts if each.run.paced]
+        if len(attempts) <= FEW:
+            self._large += (large := [each for each in attempts if len(each.run.args) > LARGE])
+            if self.small_batches:  # further large ones are likely to follow
+                self.small_batches = max(self.small_batches - 1, len(large[:1]))
         self._stir(time.monotonic())
 
     def free(self, attempts: list[Attempt]) -> None:

@@ -33,7 +33,8 @@ _BY_HAND = "put the values into .values(...) and .where(...), or use a session i
 
 
 def of_jobs(jobs: list[NewJob], known: Known) -> Pending:
-    return Pending([], jobs, sum(_size(each.args) for job in jobs for each in job.family), known)
+    size = sum(_size(each.args) for job in jobs for each in job.family)
+    return Pending([], jobs, size, known, size)
 
 
 def of_text(text: str, parameters: object, dialect: str) -> Pending:

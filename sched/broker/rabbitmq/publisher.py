@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from pika import exceptions, spec
 from rota.sched.base.errors import UsageError
+from rota.sched.base.sizes import MAX_BODY
 from rota.sched.base.stalls import Stalls
 from rota.sched.broker import protocol
 from rota.sched.broker.messages import PROBE, Outgoing, Publish, notify
@@ -32,8 +33,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-MAX_BODY = 16_000_000
-"""The longest message body, in bytes. RabbitMQ 4 closes the channel for a body over 16 MiB."""
 CONFIRM_TIMEOUT = 60.0
 """The time limit for a confirm, in seconds.
 

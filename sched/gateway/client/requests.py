@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.arguments import check_filled, check_flags, check_text
 from rota.sched.base.errors import Conflict, NotFound, Refused, RotaError, StoreFault, UsageError
 from rota.sched.base.ids import check_target, new_job_id
-from rota.sched.gateway.schemas import BODY_LIMIT
+from rota.sched.base.sizes import body_limit
 from rota.sched.model.edits import Cancel
 from rota.sched.model.job import Call, JobRef
 from rota.sched.model.job_graph import check_once
@@ -60,9 +60,9 @@ def submit(call: Call, when: When, options: Options) -> Request:
         identity = f"name={job.name!r}" if job.name else f"key={job.key or job.id!r}"
         remedy = f"submit it again only with {identity}, which never stores it twice"
     request = Request(job.id, "job.submit", body, "stored", remedy, job.policy.trace, writer.calls)
-    if "needs" in body and (size := len(request.encoded)) > BODY_LIMIT:
+    if "needs" in body and (size := len(request.encoded)) > (limit := body_limit()):
         raise UsageError(
-            f"the job and its members have {size} bytes of JSON, the limit of a command is {BODY_LIMIT}: submit several "
+            f"the job and its members have {size} bytes of JSON, the limit of a command is {limit}: submit several "
             "batches, and one job that needs their last steps"
         )
     return request

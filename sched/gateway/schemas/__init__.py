@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, get_args
 
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault
+from rota.sched.base.sizes import ARGS_LIMIT
 from rota.sched.broker.topology import COMMANDS
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.timing import policies
@@ -17,8 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 NAMES = (*COMMANDS, "answer", "work", "bundle", "event")
-BODY_LIMIT = 256 * 1024
-"""The longest body of a command, in bytes. The longest arguments fit even if every character is escaped."""
+BODY_LIMIT = 4 * ARGS_LIMIT
+"""The default of `body_limit`."""
 _FORMS = {
     "text": {"type": "string", "minLength": 1},
     "time": {"$ref": "instant"},

@@ -25,6 +25,7 @@ from rota.sched.model.declared_schedules import (
 from rota.sched.model.edits import Cancel, Pause, Update
 from rota.sched.model.policy import NUMBERS, OWN
 from rota.sched.store.common.changes import Changing, StoredJob, note_declared
+from rota.sched.store.common.large_args import whole
 from rota.sched.store.common.submit import submit_jobs
 from rota.sched.store.protocol import Store
 from rota.sched.store.views import Filter
@@ -52,7 +53,8 @@ def apply_schedules(store: Applying, app: str, jobs: Sequence[NewJob], by: str, 
     yield from work.recall([str(job.name) for job in jobs])
     done = []
     for job in jobs:
-        step = yield from work.declare(job, named.pop(job.name, None))
+        row = named.pop(job.name, None)
+        step = yield from work.declare(job, row and (yield from whole(store, "schedule", row)))
         done += [step] if step else []
     yield from work.finish()
     for name, row in sorted(named.items()):

@@ -10,10 +10,12 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from datetime import timedelta
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import RunKey, short
+from rota.sched.base.sizes import LEFT_OUT_JSON, up_to_few
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
@@ -23,6 +25,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -41,7 +44,7 @@ class DeadRow(NamedTuple):
     redrives: how often it was redriven.
     revived: whether its tick is alive again.
     spoiled: whether it has failed only after its completion.
-    args: its arguments, as JSON text.
+    args: its arguments, as JSON text. A store may replace large ones by LEFT_OUT_JSON.
     """
 
     job_id: str
@@ -101,6 +104,12 @@ def _take(
     batch = DeadResult()
     keys = yield from _resolved(store, which, batch)
     rows = (yield from store.named_dead(keys, which)) if which.keys else (yield from _next(store, which, batch))
+    if len(few := up_to_few(rows, attrgetter("args"))) < len(rows):  # named runs wait for a later batch, as others do
+        later = dict.fromkeys(RunKey(*row[:2]) for row in rows[len(few) :])
+        rows, keys = few, [key for key in keys if key not in later]
+        batch.rest = replace(which, keys=[*later, *which.keys[which.portion :]])
+    if how and (how.args or how.arg):
+        rows = yield from _with_all_args(store, rows)
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive)
@@ -122,6 +131,15 @@ def _take(
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
+
+
+def _with_all_args(store: Burying, rows: Sequence[DeadRow]) -> Steps[list[DeadRow]]:
+    found = list(rows)
+    for n, row in enumerate(rows):
+        if row.args == LEFT_OUT_JSON:
+            for run in (yield from store.rows("dead", Filter(job=row.job_id, tick=row.scheduled_for, limit=1))):
+                found[n] = row._replace(args=json.dumps(run["args"]))
+    return found
 
 
 def _one_of_each_key(store: Burying, batch: DeadResult) -> Steps[set[RunKey]]:
@@ -194,9 +212,10 @@ def _next(store: Burying, which: DeadFilter, batch: DeadResult) -> Steps[Sequenc
         now, batch.total = yield from store.count_dead(which)
         yield from _check_names(store, which, known=batch.total > 0)
         which = replace(which, until=min(which.until or now, now))
-    rows = yield from store.next_dead(which)
+    found = yield from store.next_dead(which)
+    rows = up_to_few(found, attrgetter("args"))
     batch.read = len(rows)
-    if len(rows) == which.portion:
+    if len(rows) < len(found) or len(rows) == which.portion:
         last = rows[-1]
         batch.rest = replace(which, after=(last.died_at, RunKey(last.job_id, last.scheduled_for)))
     return rows

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from rota.sched.base.errors import Refused
+from rota.sched.base.sizes import LARGE, divided, weight
 from rota.sched.store.common.needs.submit import keeping_needs, with_members
 from rota.sched.store.common.older_members import FEATURES, refuse_new_features
 from rota.sched.store.transaction import Query, Steps, Transaction
@@ -39,17 +40,9 @@ def submit_jobs(
 
 def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
     """Divides jobs among transactions. Members count, but stay with their waiter."""
-    if not any(job.needs for job in jobs):
+    if not any(job.needs or len(job.args) > LARGE for job in jobs):
         return [jobs[n : n + BATCH] for n in range(0, len(jobs), BATCH)]
-    batches: list[list[NewJob]] = []
-    room = 0
-    for job in jobs:
-        if room < (size := len(job.family)):
-            room = BATCH
-            batches.append([])
-        room -= size
-        batches[-1].append(job)
-    return list(batches)
+    return divided(jobs, BATCH, lambda job: sum(weight(each.args) for each in job.family))
 
 
 def all_or_none(*submits: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:

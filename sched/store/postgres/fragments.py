@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
+from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.model import dead
 from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
@@ -21,6 +22,17 @@ if TYPE_CHECKING:
 def tick(column: str) -> str:
     """SQL for a timestamptz as the canonical text of a tick: RFC 3339, UTC, microseconds."""
     return f"""to_char({column} at time zone 'utc', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"""
+
+
+def is_large(args: str) -> str:
+    """SQL for whether arguments are large. It reads only the header of a value, unless Postgres has compressed it."""
+    unpacked = f"pg_column_compression({args}) is not null and octet_length({args}::text) > {LARGE}"
+    return f"(pg_column_size({args}) > {LARGE} or {unpacked})"
+
+
+def brief(args: str, kind: str = "jsonb") -> str:
+    """SQL for arguments, or for LEFT_OUT if they are large."""
+    return f"case when {is_large(args)} then '{LEFT_OUT_JSON}' else {args}::{kind} end"
 
 
 def array(values: Iterable[object]) -> str:

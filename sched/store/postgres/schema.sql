@@ -631,9 +631,11 @@ begin
   if jsonb_typeof(submit.args) is distinct from 'object' then
     raise exception using errcode = 'invalid_parameter_value',
       message = concat('args is ', coalesce(left(submit.args::text, 100), 'null'), ': give a JSON object with the arguments by name');
-  elsif octet_length(submit.args::text) > 65536 and octet_length(rota.canonical_json(submit.args)) > 65536 then
-    raise exception using errcode = 'invalid_parameter_value',
-      message = 'args have more than 65536 bytes of JSON: store them elsewhere and pass a reference';
+  elsif octet_length(submit.args::text) > 1048576 and octet_length(rota.canonical_json(submit.args))
+    > least(16777216, greatest(1048576, pg_size_bytes(nullif(replace(current_setting('rota.max_args', true), 'iB', 'B'), '')))) then
+    raise exception using errcode = 'invalid_parameter_value', message = concat('args have ', octet_length(rota.canonical_json(submit.args)),
+      ' bytes of JSON, which is more than 1 MiB and than rota.max_args: store them elsewhere and pass a reference, ',
+      'or raise that setting, at most with SET rota.max_args = ''16MiB''');
   elsif submit.at is not null and delay is not null then
     raise exception using errcode = 'invalid_parameter_value', message = 'a job runs either at a time or after a delay: give one of them';
   elsif (delay is not null and due < moment) or due < '0001-01-01 00:00+00' or due >= '10000-01-01 00:00+00' then

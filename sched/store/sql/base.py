@@ -15,6 +15,7 @@ from rota.sched.store.base import FullStore
 from rota.sched.store.common.limits.find_turns import Bookmarks
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
+from rota.sched.store.sql.large_args import brief
 from rota.sched.store.transaction import Query, Steps
 from rota.sched.store.values import Event
 
@@ -46,6 +47,9 @@ _IN_KEYS = sa.and_(
 _LOCK_KEYS = locking(_RUNS.where(_IN_KEYS), t.run)
 _LOCK_FREE_KEYS = locking(_RUNS.where(_IN_KEYS), t.run, skip_locked=True)
 _READ_KEYS = _RUNS.where(_IN_KEYS)
+_BRIEF_KEYS = _READ_KEYS.with_only_columns(*brief(t.RUN))
+_LOCK_BRIEF_KEYS = locking(_BRIEF_KEYS, t.run)
+_LOCK_FREE_BRIEF_KEYS = locking(_BRIEF_KEYS, t.run, skip_locked=True)
 _KNOWN_KEYS = sa.select(t.run.c.job_id, t.run.c.scheduled_for).where(_IN_KEYS)
 _FORGET = Delete(t.run).where(_IN_KEYS)
 _INSERT = sa.insert(t.run)
@@ -104,16 +108,19 @@ class Base(FullStore):
         return [Run(*row) for row in (yield Query(_RUNS.where(*where).with_for_update(skip_locked=True)))]
 
     @staticmethod
-    def free_runs_of(keys: Collection[RunKey]) -> Steps[tuple[dict[RunKey, Run], dict[RunKey, Run]]]:
+    def free_runs_of(
+        keys: Collection[RunKey], *, whole: bool = True
+    ) -> Steps[tuple[dict[RunKey, Run], dict[RunKey, Run]]]:
         """Like `runs_of`, but does not wait. Returns the runs that it has locked, and those that another transaction has locked."""
-        free = {run.key: run for row in (yield from _by_keys(_LOCK_FREE_KEYS, keys)) if (run := Run(*row))}
-        others = yield from _by_keys(_READ_KEYS, [key for key in keys if key not in free])
+        lock, read = (_LOCK_FREE_KEYS, _READ_KEYS) if whole else (_LOCK_FREE_BRIEF_KEYS, _BRIEF_KEYS)
+        free = {run.key: run for row in (yield from _by_keys(lock, keys)) if (run := Run(*row))}
+        others = yield from _by_keys(read, [key for key in keys if key not in free])
         return free, {run.key: run for row in others if (run := Run(*row))}
 
     @staticmethod
-    def runs_of(keys: Collection[RunKey]) -> Steps[dict[RunKey, Run]]:
-        """Locks the runs with these keys."""
-        rows = yield from _by_keys(_LOCK_KEYS, keys)
+    def runs_of(keys: Collection[RunKey], *, whole: bool = True) -> Steps[dict[RunKey, Run]]:
+        """Locks the runs with these keys. Unless `whole`, it leaves out large arguments."""
+        rows = yield from _by_keys(_LOCK_KEYS if whole else _LOCK_BRIEF_KEYS, keys)
         return {run.key: run for row in rows if (run := Run(*row))}
 
     def write(self, runs: Iterable[Run]) -> Steps[None]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
 from rota.sched.base.ids import RunKey
+from rota.sched.base.sizes import FEW, LEFT_OUT_JSON
 from rota.sched.model.attempts import Begins, End, Standing
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.model.limits.pace import MOMENT, pace, rates_of
@@ -40,7 +41,9 @@ def begin(  # noqa: PLR0913 - as the protocol says
     suspects: bool = True,
 ) -> Steps[Begins]:
     yield from store.check_live(member)
-    runs, locked = yield from store.free_runs_of([key for key, _ in refs])
+    few = len(refs) <= FEW
+    runs, locked = yield from store.free_runs_of([key for key, _ in refs], whole=few)
+    large = {} if few else {key: runs.pop(key) for key, run in list(runs.items()) if run.args == LEFT_OUT_JSON}
     now = yield from store.now()
     replaced = yield from without_stopped(runs.values(), now)
     runs |= replaced
@@ -68,7 +71,8 @@ def begin(  # noqa: PLR0913 - as the protocol says
     yield from store.write([*begun, *late, *missing, *back, *replaced.values()])
     runs |= {run.key: run for run in (*begun, *late, *missing, *back)}
     taken = {run.key for run in begun}
-    refused = yield from _standings([key for key, _ in refs if key not in taken], runs | locked, now)
+    refused = yield from _standings([key for key, _ in refs if key not in taken], runs | locked | large, now)
+    refused |= {key: refused[key]._replace(large=True) for key in large}
     refused |= {key: refused[key]._replace(locked=True) for key in locked}
     refused |= {key: refused[key]._replace(seconds=wait, early=True) for key, wait in early.items() if wait <= MOMENT}
     refused |= {key: refused[key]._replace(suspect=True) for key in apart}

@@ -17,6 +17,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import allowed
 from rota.sched.store.sql.by_primary_key import Delete
 from rota.sched.store.sql.handlers import add_queues
+from rota.sched.store.sql.large_args import check_packet
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -93,6 +94,7 @@ def lock_job(store: Base, job_id: str, sender: Sender | None) -> Steps[StoredJob
 
 
 def redefine(store: Base, job_id: str, columns: Mapping[str, Any]) -> Steps[None]:
+    yield from check_packet(store.dialect, [columns["args"]])
     yield from add_queues(store, {columns["queue"]})
     now = yield from store.now()
     ((queue, by, paused),) = yield Query(

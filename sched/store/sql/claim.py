@@ -4,23 +4,26 @@ from __future__ import annotations
 
 from datetime import datetime
 from functools import lru_cache
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.durations import seconds_between
 from rota.sched.base.ids import NAME, RunKey
+from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON, up_to_few
 from rota.sched.model.run import Run, claimed
 from rota.sched.store.common.limits.declarations import catch_up
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.admission import FREE_SCHEDULES, GOING, next_starts
 from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
+from rota.sched.store.sql.large_args import args_of, brief
 from rota.sched.store.sql.limits import hold
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Claimed
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from rota.sched.store.sql.base import Base
 
@@ -37,7 +40,8 @@ DUE = sa.select(t.job).where(~_j.paused, ~_j.held, _j.next_run_at <= _NOW)
 DUE = DUE.order_by(_j.next_run_at).limit(_LIMIT)
 """The first `limit` jobs and schedules that are due `now`."""
 _DUE_JOBS = DUE.where(_j.queue == _QUEUE, ~_j.recurring).with_for_update(skip_locked=True)
-_READY = sa.select(*t.RUN).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
+_DUE_JOBS = _DUE_JOBS.with_only_columns(*brief(t.job.c))
+_READY = sa.select(*brief(t.RUN)).where(_r.queue == _QUEUE, _r.ready_at <= _NOW).order_by(_r.ready_at).limit(_LIMIT)
 _READY = _READY.with_for_update(skip_locked=True)
 _CLAIMED = Delete(t.job).where(_j.id.in_(KEYS))
 
@@ -74,7 +78,10 @@ def claim(store: Base, member: int, closed: Collection[str], limit: int) -> Step
         jobs = yield from _claim_jobs(store, queue, now, min(share, limit - len(runs)))
         new.update(run.key for run in jobs)
         runs += jobs
-        runs += yield from _claim_runs(queue, now, min(share, limit - len(runs)))
+        ready = yield from _claim_runs(queue, now, min(share, limit - len(runs)))
+        runs += ready
+        if any(len(run.args) > LARGE for run in (*jobs, *ready)):
+            break
     claims = len(runs)
     runs = yield from store.dispatch((yield from hold(store, runs, new)), member, now)
     turns = yield from next_starts(store, datetime.fromisoformat(now), limit)
@@ -102,9 +109,19 @@ def _claim_jobs(store: Base, queue: str, now: str, limit: int) -> Steps[list[Run
     rows = yield Query(_DUE_JOBS, {"queue": queue, "now": now, "limit": max(0, limit)})
     if not rows:
         return []
-    yield from in_portions(_CLAIMED, (row.id for row in rows))
-    return (yield from store.add([claimed(row, row.scheduled_for, row.next_run_at, now) for row in rows]))
+    runs = yield from _few_whole(rows, lambda row: claimed(row, row.scheduled_for, row.next_run_at, now), job=True)
+    yield from in_portions(_CLAIMED, (run.job_id for run in runs))
+    return (yield from store.add(runs))
 
 
 def _claim_runs(queue: str, now: str, limit: int) -> Steps[list[Run]]:
-    return [Run(*row) for row in (yield Query(_READY, {"queue": queue, "now": now, "limit": max(0, limit)}))]
+    rows = yield Query(_READY, {"queue": queue, "now": now, "limit": max(0, limit)})
+    return (yield from _few_whole(rows, Run._make))
+
+
+def _few_whole(rows: Sequence[Any], make: Callable[[Any], Run], *, job: bool = False) -> Steps[list[Run]]:
+    """The runs of the first rows, with all their arguments."""
+    runs = list(map(make, up_to_few(rows, attrgetter("args"))))
+    for n in [n for n, run in enumerate(runs) if run.args == LEFT_OUT_JSON]:
+        runs[n] = runs[n]._replace(args=(yield from args_of(rows[n], job=job)))
+    return runs

@@ -23,9 +23,10 @@ from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.large_args import brief
 from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.overdue import EXPECTING
-from rota.sched.store.sql.redrive import chosen, passes
+from rota.sched.store.sql.redrive import chosen, passing
 from rota.sched.store.status import StatusView, member_state, summary
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.views import COLUMNS, RECENT, Check, Filter, Page, Row, RowKind, causes
@@ -123,9 +124,10 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         if marks := (which.after or "").split():
             where += [keys[0] <= marks[0], sa.tuple_(*keys) < tuple(marks)]
     more = [_late_result(c)] if kind == "history" else []
-    rows: list[Any] = yield Query(sa.select(table, *more).where(*where).order_by(*order).limit(limit))
+    columns = c if which.whole and limit else brief(c)  # without a limit, Python picks the row among many
+    rows: list[Any] = yield Query(sa.select(*columns, *more).where(*where).order_by(*order).limit(limit))
     after = " ".join(getattr(rows[-1], key.name) for key in keys) if len(rows) == which.page else None
-    rows = [row for row in rows if passes(row, which)][: which.limit]
+    rows = (yield from passing(rows, which, job=jobs))[: which.limit]
     late = {row.id: each._asdict() for row, each in (yield from _overdue())} if jobs else {}
     return Page([_shown(kind, row, queue_paused=row.queue in paused, overdue=late) for row in rows], after)
 
@@ -173,7 +175,9 @@ def _page(store: Base, day: str, after: str) -> Steps[Page]:
     where = [_ended(t.run.c), t.run.c.ended_at >= first, t.run.c.ended_at < shifted(f"{day}T00:00:00Z", 86_400)]
     if after:
         where.append(sa.tuple_(*order) > tuple(after.split()))
-    rows: list[Any] = yield Query(sa.select(t.run, _late_result(t.run.c)).where(*where).order_by(*order).limit(PAGE))
+    rows: list[Any] = yield Query(
+        sa.select(*brief(t.run.c), _late_result(t.run.c)).where(*where).order_by(*order).limit(PAGE)
+    )
     last = "{ended_at} {job_id} {scheduled_for}".format_map(_mapping(rows[-1])) if len(rows) == PAGE else None
     return Page([_shown("history", row) for row in rows], last)
 

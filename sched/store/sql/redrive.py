@@ -22,6 +22,7 @@ from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.handlers import served
+from rota.sched.store.sql.large_args import args_of, brief, check_packet
 from rota.sched.store.sql.submit import job_row
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -56,6 +57,7 @@ def redrive(store: Base, which: DeadFilter, how: Redrive) -> Steps[DeadResult]:
     def write(keys: Sequence[RunKey]) -> Steps[dict[RunKey, datetime]]:
         dead = enumerate((yield from _locked(store, keys)))
         again = [run.redriven(how.by, how.args_after(run.args), now, shifted(start, n * spacing)) for n, run in dead]
+        yield from check_packet(store.dialect, (run.args for run in again))
         yield from store.write(again)
         return {run.key: datetime.fromisoformat(run.due_at) for run in again}
 
@@ -74,9 +76,9 @@ def discard(store: Base, which: DeadFilter, why: str) -> Steps[DeadResult]:
     return (yield from dead.discard(store, which, write))
 
 
-def _locked(store: Base, keys: Sequence[RunKey]) -> Steps[list[Run]]:
+def _locked(store: Base, keys: Sequence[RunKey], *, whole: bool = True) -> Steps[list[Run]]:
     """Locks those of the runs that are still dead, in this order."""
-    runs = yield from store.runs_of(keys)
+    runs = yield from store.runs_of(keys, whole=whole)
     return [runs[key] for key in keys if key in runs and runs[key].state == "dead"]
 
 
@@ -90,13 +92,13 @@ def count_dead(store: Base, which: DeadFilter) -> Steps[tuple[datetime, int]]:
 
 def next_dead(which: DeadFilter) -> Steps[list[DeadRow]]:
     rows = yield from _matching(which, t.RUN, which.portion)
-    return [_dead_row(Run(*row), which) for row in rows]
+    return (yield from _dead_rows([Run(*row) for row in rows], which))
 
 
 def named_dead(store: Base, keys: Sequence[RunKey], which: DeadFilter) -> Steps[list[DeadRow]]:
-    runs, rights = (yield from _locked(store, keys)), (yield from all_rights())
+    runs, rights = (yield from _locked(store, keys, whole=False)), (yield from all_rights())
     mine = [run for run in runs if covered(rights, which.sender, run)]
-    rows = [_dead_row(run, which) for run in mine]
+    rows = yield from _dead_rows(mine, which)
     return sorted(rows, key=lambda row: (row.died_at, row.job_id, row.scheduled_for))
 
 
@@ -113,7 +115,7 @@ def _matching(which: DeadFilter, columns: Sequence[Any], limit: int | None = Non
     if which.after is not None:
         died_at, key = which.after
         where.append(sa.tuple_(*order) > (rfc3339(died_at), *key))
-    select = sa.select(*columns).where(*where).order_by(*order)
+    select = sa.select(*brief(columns)).where(*where).order_by(*order)
     rows, rights = (yield Query(select if sender else select.limit(limit))), (yield from all_rights())
     return [row for row in rows if covered(rights, sender, row)][:limit]
 
@@ -139,7 +141,16 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     return where if app is None else [*where, columns.queue.in_((yield from served())[app])]
 
 
-def passes(row: Any, which: Selection) -> bool:
+def passing(rows: Sequence[Any], which: Selection, *, job: bool = False) -> Steps[list[Any]]:
+    """The rows that `passes` accepts. It reads large arguments one row at a time, and only for a filter that needs them."""
+    found = []
+    for row in rows:
+        if passes(row, which, (yield from args_of(row, job=job)) if which.args else ""):
+            found.append(row)  # noqa: PERF401 - a comprehension cannot yield
+    return found
+
+
+def passes(row: Any, which: Selection, args: str) -> bool:
     """Whether a row matches the filters that Python checks, because each database has its own idea of case and of JSON.
 
     MariaDB also takes two names as equal if they differ only in spaces at their end.
@@ -153,12 +164,16 @@ def passes(row: Any, which: Selection) -> bool:
             or mentions(which.error, f"{row.reason or ''} {row.backfill or ''}", json.loads(row.errors or "[]"))
         )
         and (which.cause is None or has_cause(str(row.reason), which.cause))
-        and (not which.args or has_args(storable.loads(row.args), which.args))
+        and (not which.args or has_args(storable.loads(args), which.args))
     )
 
 
-def _dead_row(run: Run, which: DeadFilter) -> DeadRow:
-    matches = passes(run, which)
+def _dead_rows(runs: Sequence[Run], which: DeadFilter) -> Steps[list[DeadRow]]:
+    matching = {run.key for run in (yield from passing(runs, which))}
+    return [_dead_row(run, matches=run.key in matching) for run in runs]
+
+
+def _dead_row(run: Run, *, matches: bool) -> DeadRow:
     redrives = len(json.loads(run.lineage or "[]"))
     died_at = datetime.fromisoformat(str(run.ended_at))
     return DeadRow(*run.key, died_at, run.handler, matches, redrives, revived=False, spoiled=run.spoiled, args=run.args)

@@ -19,6 +19,7 @@ from rota.sched.store.sql.access import allowed
 from rota.sched.store.sql.by_primary_key import Delete, locking, portions
 from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.sql.handlers import add_queues, add_queues_apart
+from rota.sched.store.sql.large_args import check_packet
 from rota.sched.store.sql.on_conflict import key_of
 from rota.sched.store.transaction import Query, Steps, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
@@ -62,6 +63,7 @@ def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> St
 
 def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, borrowed: bool) -> Steps[list[JobRef | Refused]]:
     """`borrowed`: the transaction is the caller's, in MariaDB or MySQL (see `gap_locks.py`)."""
+    yield from check_packet(store.dialect, (job.args for job in jobs))
     now = yield from store.now()
     described = [(job.submitter or "", job.handler, job.queue, job.tenant) for job in jobs]
     sent = [n for n, job in enumerate(jobs) if job.submitter is not None]

@@ -9,7 +9,7 @@ from django.db.backends.signals import connection_created
 from django.db.models.signals import pre_migrate
 from rota.contrib.django import clients, config, handler_transaction, submitting, tables
 from rota.contrib.django.checks import check_backends, check_databases, check_settings
-from rota.sched.base import private_parts
+from rota.sched.base import private_parts, sizes
 from rota.sched.client import default
 
 
@@ -21,6 +21,7 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         """Opens no connection, and imports no handlers."""
         private_parts.check()
         config.remember_databases()
+        sizes.SOURCES.insert(0, lambda: config.values().get("MAX_ARGS"))
         checks.register(check_settings)
         checks.register(check_databases)
         checks.register(check_backends)

@@ -30,7 +30,7 @@ from rota.sched.model.edits import (
 )
 from rota.sched.model.planning import TickPlan
 from rota.sched.model.policy import Policy
-from rota.sched.model.request import args_text
+from rota.sched.model.request import stored_text
 from rota.sched.store.common.changes.statements import Changing, Paused, StoredJob
 from rota.sched.store.common.limits.held import pause_ticks, resume_ticks, revise_ticks
 from rota.sched.store.common.older_members import refuse_new_features
@@ -85,7 +85,7 @@ def _definition(row: StoredJob) -> Definition:
         except (RotaError, ValueError, TypeError):
             when = None
     policy = Policy.from_json(row.policy)
-    return Definition(row.handler, row.queue, row.tenant, args_text(row.args), when, policy)
+    return Definition(row.handler, row.queue, row.tenant, stored_text(row.args), when, policy)
 
 
 def _place(row: StoredJob) -> Place:

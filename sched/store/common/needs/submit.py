@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rota.sched.base.errors import NotFound, Refused, UsageError
 from rota.sched.base.ids import id_range
+from rota.sched.base.sizes import divided, weight
 from rota.sched.model.access import Sender
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.model.job import JobRef, NewJob
@@ -118,8 +119,7 @@ class _Submit:
     def _store(self, jobs: Iterable[NewJob]) -> Steps[list[NewJob]]:
         """Stores the jobs that have no answer yet. Returns the new waiters among them."""
         new = list({job.id: job for job in jobs if job.id not in self.refs}.values())
-        for n in range(0, len(new), PORTION):
-            some = new[n : n + PORTION]
+        for some in divided(new, PORTION, lambda job: weight(job.args)):
             submit = self.store.submit(some, repeated=self.repeated, own_transaction=self.own_transaction)
             self.refs.update(zip((job.id for job in some), (yield from submit.steps()), strict=True))
         return [job for job in new if job.needs and self.refs[job.id] == JobRef(job.id, duplicate=False)]

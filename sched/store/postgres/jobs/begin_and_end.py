@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import RunKey, partition_of
+from rota.sched.base.sizes import FEW
 from rota.sched.model.attempts import KEPT, NO_RESULT, Begins, Begun, End, Standing
 from rota.sched.model.limits import JOB
 from rota.sched.model.limits.pace import MOMENT
@@ -36,6 +37,7 @@ from rota.sched.store.postgres.fragments import (
     columns,
     covers,
     deaths,
+    is_large,
     only_alone,
     quoted,
     same_run,
@@ -78,15 +80,16 @@ _MAY_BEGIN = f"""{SAME_RUN} and r.dispatch = x.dispatch
     and {FREE}"""
 _PACED = "(r.paced and r.limits is not null)"
 _SUSPECT = f"(r.losses >= {SUSPECT_LOSSES} and not %(suspects)s)"
+_LARGE = f"(not %(few)s and {is_large('r.args')})"
 
-# Leaves out suspects, and the runs that have a rate, unless their starts are counted.
+# Leaves out suspects, large arguments unless the runs are few, and the runs that have a rate, unless their starts are counted.
 BEGIN = f"""
 with {LIVE_MEMBER},
 took as (
   update rota.run r set state = 'running', owner = me.id, fence = nextval('rota.number'), attempt = r.attempt + 1,
     begun_at = clock_timestamp(), retry_at = null, ready_at = null, unknown_since = null
   from me cross join {_REFS} with ordinality x(id, tick, dispatch, n)
-  where {_MAY_BEGIN} and (%(counted)s or not {_PACED}) and not {_SUSPECT}
+  where {_MAY_BEGIN} and (%(counted)s or not {_PACED}) and not {_SUSPECT} and not {_LARGE}
   returning x.n, r.fence, r.handler, r.args::text, r.tenant, r.attempt, r.losses,
     case when jsonb_array_length(r.errors) >= {KEPT} then {KEPT}
       else coalesce(jsonb_array_length(jsonb_path_query_array(r.errors, '$[*] ? (!exists(@.interruption))')), 0) end,
@@ -99,8 +102,8 @@ took as (
 select me.id, took.* from me left join took on true
 """
 LEFT_OUT = f"""
-select x.n, r.limits, r.handler, {_SUSPECT} from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r
-where {_MAY_BEGIN} and ({_PACED} or {_SUSPECT}) order by r.due_at
+select x.n, r.limits, r.handler, {_SUSPECT}, {_LARGE} from {_REFS} with ordinality x(id, tick, dispatch, n), rota.run r
+where {_MAY_BEGIN} and ({_PACED} or {_SUSPECT} or {_LARGE}) order by r.due_at
 """
 
 GIVE_BACK = f"""
@@ -314,14 +317,15 @@ def begin(
 ) -> Steps[Begins]:
     refs = sorted(refs)
     params = {"member": member, "handlers": None if handlers is None else quoted(handlers), "suspects": suspects}
+    params["few"] = len(refs) <= FEW
     begun = yield from _begin(refs, params, counted=False)
     if len(begun) == len(refs):
         return Begins(begun, {})
     refs, early = _without(refs, {run.key for run in begun}), {}
     paced = []
-    for n, gates, handler, suspect in (yield Query(LEFT_OUT, params | _refs(refs))):
-        if suspect:
-            early[refs[n - 1][0]] = Standing("waiting", refs[n - 1][1], handler, suspect=True)
+    for n, gates, handler, suspect, large in (yield Query(LEFT_OUT, params | _refs(refs))):
+        if suspect or large:
+            early[refs[n - 1][0]] = Standing("waiting", refs[n - 1][1], handler, suspect=suspect, large=not suspect)
         else:
             paced.append((n, gates, handler))
     if paced:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Superseded
 from rota.sched.base.ids import partition_of
+from rota.sched.base.sizes import HIGHEST_LIMIT
 from rota.sched.model.attempts import Dispatch
 from rota.sched.model.limits.groups import gates_in
 from rota.sched.store.common.limits.find_turns import free_room
@@ -119,12 +120,14 @@ _HAS_ROOM = f"""cardinality(%(roomy)s::text[]) > 0 and gone.predecessor is null
     and coalesce({tenant_limit("gone")} = any(%(roomy)s::text[]), true)"""
 """Whether all limits of a claimed job have room for the whole claim."""
 
-# The index job_due serves each lane, and no lane is read beyond its limit.
+# The index job_due serves each lane, and no lane is read beyond its limit. A claim copies the arguments, so it also ends when it has
+# HIGHEST_LIMIT bytes of them. The last column tells that.
 CLAIM = f"""
 with {LIVE_MEMBER},
 due as materialized (
-  select d.id from me cross join {_LANES} lane(part, queue, low) cross join lateral (
-    select j.id from rota.job j
+  select d.id, d.size, sum(d.size) over (rows unbounded preceding) as total
+  from me cross join {_LANES} lane(part, queue, low) cross join lateral (
+    select j.id, pg_column_size(j.args) as size from rota.job j
     where j.part = lane.part and j.queue = lane.queue and j.schedule is null and not j.paused
       and j.next_run_at >= lane.low and j.next_run_at <= now()
       and lane.queue <> all(array(select name from rota.queue where paused))
@@ -132,7 +135,7 @@ due as materialized (
   limit %(limit)s
 ),
 gone as (
-  delete from rota.job j using due x where {SAME_JOB}
+  delete from rota.job j using due x where {SAME_JOB} and x.total - x.size < {HIGHEST_LIMIT}
   returning j.id, scheduled_for, part, {JOB_TO_RUN}, next_run_at
 ),
 {kinds("gone")},
@@ -146,7 +149,7 @@ live as (
   on conflict do nothing
   returning due_at, limits, dispatch, job_id, scheduled_for, queue, handler, tenant
 )
-select now(), due_at, limits, {DISPATCH} from me left join live on true
+select now(), due_at, limits, {DISPATCH}, exists (select from due where total >= {HIGHEST_LIMIT}) from me left join live on true
 """
 
 # An update in a caller's transaction can commit a new run so late that sweeps have passed its `claimed_at` (see ALIVE).
@@ -171,7 +174,7 @@ given as (
     limits = x.limits, claimed_at = greatest(r.claimed_at, case when r.attempt = 0 then now() - interval '1 min' end)
   from turn x where {SAME_RUN} returning x.ready_at as was_ready, r.*
 )
-select now(), was_ready, limits, {DISPATCH} from me left join given on true
+select now(), was_ready, limits, {DISPATCH}, false from me left join given on true
 """
 
 
@@ -264,8 +267,9 @@ def _walk(me: SchedulerState, book: LaneBook, statement: str, limit: int, roomy:
     rows = yield Query(statement, params | _lanes(walk))
     if not rows:
         raise Superseded(f"scheduler {me.member} was declared dead and cannot claim")
-    now, *_ = rows[0]
-    taken = [(Dispatch(*run), due_at) for _, due_at, _, *run in rows if due_at is not None]
+    now, *_, full = rows[0]
+    taken = [(Dispatch(*run), due_at) for _, due_at, _, *run, _ in rows if due_at is not None]
+    limit = len(taken) if full else limit
     book.walked(walk, [((partition_of(run.job_id), run.queue), due_at) for run, due_at in taken], now, limit, per_lane)
     me.moved = me.moved or bool(taken)
     me.taken += [run for run, _ in taken if run.dispatch]

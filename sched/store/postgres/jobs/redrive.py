@@ -11,7 +11,16 @@ from rota.sched.model.job import INHERITED
 from rota.sched.store.common import redrive as dead
 from rota.sched.store.common.redrive import DeadRow
 from rota.sched.store.postgres.filters import conditions, mentions, parameters
-from rota.sched.store.postgres.fragments import HAS_CAUSE, IS_SPOILED, JOB_TO_RUN, PAST, WAKE_CHANNEL, columns, tick
+from rota.sched.store.postgres.fragments import (
+    HAS_CAUSE,
+    IS_SPOILED,
+    JOB_TO_RUN,
+    PAST,
+    WAKE_CHANNEL,
+    brief,
+    columns,
+    tick,
+)
 from rota.sched.store.postgres.jobs.access import may, rights_of
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -37,7 +46,8 @@ select d.job_id::text, {tick("d.scheduled_for")}, d.died_at, d.handler,
   (%(error)s::text is null or {mentions()})
     and (%(cause)s::text is null or {HAS_CAUSE}),
   coalesce(jsonb_array_length(d.lineage), 0),
-  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {IS_SPOILED}, d.args::text
+  exists (select from rota.run r where r.job_id = d.job_id and r.scheduled_for = d.scheduled_for), {IS_SPOILED},
+  {brief("d.args", "text")}
 from ({rows}) d order by {_ORDER}
 """
 
@@ -72,7 +82,7 @@ again as (
     coalesce(k.lineage, '[]') || (
       jsonb_build_object('at', {tick("clock_timestamp()")}, 'by', %(by)s::text, 'died_at', {tick("k.died_at")},
         'reason', k.reason, 'attempts', k.attempt)
-      || case when coalesce(%(args)s::jsonb, %(arg)s::jsonb) is null then '{{}}' else jsonb_build_object('args', k.args) end),
+      || case when coalesce(%(args)s::jsonb, %(arg)s::jsonb) is null then '{{}}' else jsonb_build_object('args', {brief("k.args")}) end),
     ready, ready, ready, ready + make_interval(secs => (k.policy ->> 'expires')::float8), k.catchup, k.missed, k.backfill, k.limits
   from locked k cross join lateral (select start.at + make_interval(secs => %(spacing)s * (k.n - 1)) as ready from start) t
   on conflict do nothing

@@ -21,6 +21,7 @@ from rota.sched.store.postgres.fragments import (
     HELD,
     RESULT_MAY_COME,
     array,
+    brief,
     quoted,
     tick,
     whole_policy,
@@ -283,7 +284,7 @@ def list_rows(kind: RowKind, which: Filter, table: str | None = None) -> Steps[l
         mine = f"select * from {of.table} where {of.key} = one and {rest}"
         rows = f"select y.* from unnest(%(jobs)s::uuid[]) j(one), lateral ({mine}) y"
     # Formatting takes longer than finding, so only the listed rows are formatted.
-    return (yield from _read(_columns(kind), f"({rows}) x order by {of.order}", _values(which)))
+    return (yield from _read(_columns(kind, whole=which.whole), f"({rows}) x order by {of.order}", _values(which)))
 
 
 def _recent(kind: RowKind, which: Filter) -> Steps[Page]:
@@ -328,8 +329,11 @@ def _tests(of: _List, which: Filter) -> str:
     return " and ".join([*conditions(which, of.at, of.key, of.errors), *tests]) or "true"
 
 
-def _columns(kind: RowKind) -> dict[str, str]:
-    special = _EXPRESSIONS | {"policy": whole_policy("x", job=kind != "run")}
+def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
+    special = _EXPRESSIONS | {
+        "policy": whole_policy("x", job=kind != "run"),
+        "args": "args" if whole else brief("args"),
+    }
     if kind == "run":
         special |= {name: f"coalesce({name}, {NOTED.format('x', name)})" for name in ("paused_by", "paused_reason")}
         special["paused_at"] = tick(f"coalesce(paused_at, {NOTED.format('x', 'paused_at')})")

@@ -1,4 +1,4 @@
-"""Tells the clients that wait for a job of its end.
+"""Tells the clients that wait for a job of its end, and lets `rota.submit` take larger arguments.
 
 Revision ID: 0404
 Revises: 0403

@@ -1,0 +1,90 @@
+"""The size limit of arguments, and the sizes that keep statements, lists and workers small in spite of it.
+
+The limit applies only where arguments enter Rota, and the setting can only raise it. So every process takes whatever the store has,
+and a process that lacks the setting says so when it refuses a job.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+T = TypeVar("T")
+
+ARGS_LIMIT, HIGHEST_LIMIT = 1024 * 1024, 16 * 1024 * 1024
+"""The size limit of arguments in bytes of JSON (UTF-8): its default, and the most that ROTA_MAX_ARGS allows."""
+MAX_BODY = 16_000_000
+"""The longest message body, in bytes. RabbitMQ 4 closes the channel for a body over 16 MiB."""
+LARGE = 128 * 1024
+"""Arguments with more bytes than about this are large."""
+FEW = 4
+"""The most runs with large arguments that one statement reads."""
+LEFT_OUT = {"...": "large arguments, left out"}
+"""Stands for large arguments in a list, and in the record of a change or redrive."""
+LEFT_OUT_JSON = json.dumps(LEFT_OUT)
+
+_SIZE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kmgt])(i?))?b?", re.ASCII | re.IGNORECASE)
+SOURCES: list[Callable[[], object]] = [lambda: os.environ.get("ROTA_MAX_ARGS")]
+"""The functions that return the setting. The first value counts, and a framework puts its own function first."""
+
+
+def parse_size(value: object) -> int | None:
+    """Returns a size such as `500MB` or `2GiB` in bytes. None if it is no size."""
+    if not (match := _SIZE.fullmatch(str(value).strip())):
+        return None
+    number, prefix, binary = match.groups()
+    return int(float(number) * (1024 if binary else 1000) ** " kmgt".index((prefix or " ").lower()))
+
+
+def checked_limit(value: object) -> int:
+    """Returns a value of ROTA_MAX_ARGS in bytes. Raises UsageError if it is invalid."""
+    if not ARGS_LIMIT <= (size := parse_size(value) or 0) <= HIGHEST_LIMIT:
+        raise UsageError(f"ROTA_MAX_ARGS is {quoted(value)}: give a size from 1MiB to 16MiB, such as 8MiB")
+    return size
+
+
+def args_limit() -> int:
+    """The limit of this process. Only sizes above ARGS_LIMIT need it."""
+    return checked_limit(next(filter(None, (source() for source in SOURCES)), ARGS_LIMIT))
+
+
+def body_limit() -> int:
+    """The longest body of an AMQP command in this process. Arguments of the default size fit even if every character is escaped."""
+    return min(4 * args_limit(), MAX_BODY)
+
+
+def for_record(args: str) -> Any:
+    """The value of arguments in the record of a change or redrive."""
+    return dict(LEFT_OUT) if len(args) > LARGE else json.loads(args)
+
+
+def up_to_few(rows: Sequence[T], args: Callable[[T], str]) -> Sequence[T]:
+    """The first rows, of which at most FEW have their arguments left out."""
+    large = [n for n, text in enumerate(map(args, rows)) if text == LEFT_OUT_JSON]
+    return rows[: large[FEW]] if len(large) > FEW else rows
+
+
+def weight(args: str) -> int:
+    """The number of jobs for which one with these arguments counts. A batch of 1000 thus has about 16 MiB of large ones."""
+    return len(args) // 16_384 if len(args) > LARGE else 1
+
+
+def divided(items: Sequence[T], most: int, weigh: Callable[[T], int]) -> list[Sequence[T]]:
+    """Divides items, in their order, into parts that weigh `most` or less. A heavier item is a part of its own."""
+    parts: list[list[T]] = []
+    room = 0
+    for item in items:
+        if room < (size := weigh(item)):
+            room = most
+            parts.append([])
+        room -= size
+        parts[-1].append(item)
+    return list(parts)

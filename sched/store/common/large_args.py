@@ -1,0 +1,40 @@
+"""Reads the large arguments that a list has left out (`Filter.whole`)."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.sizes import LEFT_OUT
+from rota.sched.store.views import Filter
+
+if TYPE_CHECKING:
+    from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row, RowKind
+
+
+def is_brief(row: object) -> bool:
+    """Whether a list has left out the arguments of this row."""
+    return type(row) is dict and row.get("args") == LEFT_OUT
+
+
+def whole(store: Any, kind: RowKind, row: Row) -> Steps[Row | None]:
+    """Returns a row with all its arguments. None if it has left its list meanwhile."""
+    if not is_brief(row):
+        return row
+    if "id" in row:
+        which = Filter(job=row["id"], limit=1)
+    else:
+        end = datetime.fromisoformat(row["ended_at"]) if "ended_at" in row else None  # a tick can end several times
+        which = Filter(job=row["job_id"], tick=row["scheduled_for"], since=end, until=end, limit=1)
+    found = yield from store.rows(kind, which)
+    return row | {"args": found[0]["args"]} if found else None
+
+
+def first_whole(store: Any, kind: RowKind, which: Filter) -> Steps[list[Row]]:
+    """Lists rows, of which the first has all its arguments."""
+    rows: list[Row] = yield from store.rows(kind, which)
+    for n, row in enumerate(rows):
+        if first := (yield from whole(store, kind, row)):
+            return [first, *rows[n + 1 :]]
+    return []

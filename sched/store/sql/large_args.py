@@ -1,0 +1,52 @@
+"""Large arguments in the SQL store. A statement for many rows leaves them out, and such a row must not be written back."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.errors import Refused
+from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.drivers import MYSQL
+from rota.sched.store.transaction import Query, Steps
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+_REST = 1024 * 1024
+"""The room in a statement for the rest of a row: its errors, its result, and what `on_dead` adds."""
+
+
+def brief(columns: Iterable[Any]) -> list[Any]:
+    """These columns, with LEFT_OUT in place of large arguments."""
+    return [
+        sa.case((sa.func.length(each) > LARGE, LEFT_OUT_JSON), else_=each).label("args")
+        if each.name == "args"
+        else each
+        for each in columns
+    ]
+
+
+def args_of(row: Any, *, job: bool = False) -> Steps[str]:
+    """The whole arguments of a job's or a run's row."""
+    if row.args != LEFT_OUT_JSON:
+        return str(row.args)
+    j, r = t.job.c, t.run.c
+    if job:
+        found = yield Query(sa.select(j.args).where(j.id == row.id))
+    else:
+        found = yield Query(sa.select(r.args).where(r.job_id == row.job_id, r.scheduled_for == row.scheduled_for))
+    return str(found[0][0]) if found else LEFT_OUT_JSON
+
+
+def check_packet(dialect: str, texts: Iterable[str]) -> Steps[None]:
+    """Raises Refused for arguments that do not fit into every statement that will carry them. A claim would fail for all its jobs."""
+    if dialect in MYSQL and (large := [text for text in texts if len(text) > LARGE]):
+        need = _REST + max(len(text.encode()) + sum(map(text.count, "\"'\\")) for text in large)
+        ((allowed,),) = yield Query(sa.text("select @@max_allowed_packet"))
+        if need > allowed:
+            raise Refused(
+                f"these args need statements of {need} bytes, but max_allowed_packet of the store is {allowed}: raise it "
+                "to 64M, or store the data elsewhere and pass a reference"
+            )
