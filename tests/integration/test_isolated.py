@@ -486,6 +486,8 @@ def test_a_worker_runs_isolated_handlers_next_to_others(members, tmp_path):
     for job in (*jobs, printing, again):
         members.until("the end", lambda job=job: members.ended(job))
         assert members.ended(job)[0] == "succeeded"
+    large = members.submit("echo", value="x" * 1_000_000)
+    assert "it has 1000002 bytes" in members.until("the end of a large job", lambda: members.ended(large))[3]
     assert "printed in the process\n" in members.log_of(members.worker)
     death = "select reason from rota.dead where job_id = %s and attempt = 1"
     assert "had completed it, with ProcessDied" in members.until("its death", lambda: members.value(death, effect))

@@ -290,3 +290,8 @@ def test_an_import_names_the_schedule_that_a_changed_variable_leaves_behind(shop
     assert imported("/bin") == imported("/bin") == ""
     (old,) = shop.jobs()
     assert f"rota cancel {old['name']}" in imported("/usr/bin")
+
+
+def test_a_cell_may_be_as_large_as_arguments(shop):
+    assert shop.submit(f"invoice_id,customer\n1,{'x' * 1_000_000}\n", "bill").stdout == "stored 1 job\n"
+    assert shop.args() == [{"invoice_id": 1, "customer": "x" * 1_000_000}]

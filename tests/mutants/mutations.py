@@ -560,7 +560,7 @@ MUTATIONS = (
         (
             Edit(
                 SCHEDULING,
-                "delete from rota.job j using due x where {SAME_JOB}\n  returning j.id,",
+                "delete from rota.job j using due x where {SAME_JOB} and x.total - x.size < {HIGHEST_LIMIT}\n  returning j.id,",
                 "select j.* from rota.job j, due x where {SAME_JOB} --",
             ),
         ),

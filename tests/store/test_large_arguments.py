@@ -53,6 +53,16 @@ def test_large_runs_begin_only_in_a_small_batch_and_hold_up_no_others(place, cli
 
 
 @on_every_store
+def test_a_run_keeps_them_when_its_worker_is_lost(place, client):
+    house, scheduler, worker = place.house, place.house.join(), place.house.join("worker")
+    client.submit(call(1))
+    house.begin(worker, *house.claim(scheduler))
+    house.lose(scheduler, worker)
+    (run,) = house.begin(house.join("worker"), *house.claim(scheduler))
+    assert (run.losses, json.loads(run.args)) == (1, call(1).args)
+
+
+@on_every_store
 def test_a_claim_copies_a_bounded_amount_and_the_next_ones_take_the_rest(place, client):
     house, number = place.house, 18 if place.url.startswith("postgres") else FEW + 1
     text = NOISE[: ARGS_LIMIT - 100 if number == 18 else LARGE + 1]

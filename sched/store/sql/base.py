@@ -47,7 +47,8 @@ _IN_KEYS = sa.and_(
 _LOCK_KEYS = locking(_RUNS.where(_IN_KEYS), t.run)
 _LOCK_FREE_KEYS = locking(_RUNS.where(_IN_KEYS), t.run, skip_locked=True)
 _READ_KEYS = _RUNS.where(_IN_KEYS)
-_BRIEF_KEYS = _READ_KEYS.with_only_columns(*brief(t.RUN))
+_BRIEF_RUNS = _RUNS.with_only_columns(*brief(t.RUN))
+_BRIEF_KEYS = _BRIEF_RUNS.where(_IN_KEYS)
 _LOCK_BRIEF_KEYS = locking(_BRIEF_KEYS, t.run)
 _LOCK_FREE_BRIEF_KEYS = locking(_BRIEF_KEYS, t.run, skip_locked=True)
 _KNOWN_KEYS = sa.select(t.run.c.job_id, t.run.c.scheduled_for).where(_IN_KEYS)
@@ -100,12 +101,13 @@ class Base(FullStore):
         return [Run(*row) for row in (yield Query(locked))]
 
     @staticmethod
-    def lock_free_runs(*where: Any) -> Steps[list[Run]]:
+    def lock_free_runs(*where: Any, whole: bool = True) -> Steps[list[Run]]:
         """Like `lock_runs`, but skips locked runs.
 
         A user's transaction can lock a run for as long as it likes (`on_conflict`), and must not hold up the others.
         """
-        return [Run(*row) for row in (yield Query(_RUNS.where(*where).with_for_update(skip_locked=True)))]
+        runs = _RUNS if whole else _BRIEF_RUNS
+        return [Run(*row) for row in (yield Query(runs.where(*where).with_for_update(skip_locked=True)))]
 
     @staticmethod
     def free_runs_of(

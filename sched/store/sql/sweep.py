@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from rota.sched.base.durations import seconds_between, shifted
+from rota.sched.base.sizes import LEFT_OUT_JSON
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.limits.declarations import settle_limits
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.large_args import args_of
 from rota.sched.store.sql.on_conflict import without_stopped
 from rota.sched.store.transaction import Query, Steps, transaction
 from rota.sched.store.values import Swept
@@ -47,7 +49,7 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
 def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:
     """Moves the runs that need help."""
     m, counts, moved, deaths = t.member.c, Counter[str](), [], []
-    runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None))
+    runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None), whole=False)
     rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so that no run has a newer worker
     members = {member: (state == "live", watermark) for member, state, watermark in rows}
     newest: defaultdict[str, str] = defaultdict(str)
@@ -63,7 +65,11 @@ def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after
         if event == "poison":
             deaths.append(again.to_death())
     stopped = yield from without_stopped(moved, now)
-    yield from store.write(stopped.get(run.key, run) for run in moved)
+    moved = [stopped.get(run.key, run) for run in moved]
+    yield from store.write(run for run in moved if run.args != LEFT_OUT_JSON)
+    for run in moved:
+        if run.args == LEFT_OUT_JSON:
+            yield from store.write([run._replace(args=(yield from args_of(run)))])
     return Swept.of(dead, counts, deaths)
 
 

@@ -5,6 +5,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 from asgiref.sync import sync_to_async
+from django.conf import settings
 from django.db import transaction
 from django.test import TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
@@ -78,6 +79,13 @@ class WithoutSandbox(TestCase):
     def test_a_result_needs_the_whole_id_of_a_task(self):
         for text in (tasks.echo.enqueue().id[:18], "", 123, jobs.note.call("a").submit().id):
             self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, text)
+
+    def test_the_setting_allows_larger_arguments(self):
+        text = "x" * 1_100_000
+        self.assertRaisesMessage(UsageError, "ROTA_MAX_ARGS", tasks.echo.enqueue, text)
+        with override_settings(ROTA={**settings.ROTA, "MAX_ARGS": "2MiB"}):
+            result = tasks.echo.enqueue(text)
+        assert tasks.echo.get_result(result.id).args == [text]
 
     def test_a_priority_is_refused(self):
         self.assertRaises(InvalidTaskError, tasks.echo.using, priority=1)
