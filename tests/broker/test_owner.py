@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlsplit
 
 import pytest
-from rota.sched.base.errors import Refused, Unreachable
+from rota.sched.base.errors import Refused
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq import Consumer, Publisher
 from rota.sched.broker.rabbitmq.owner import MARK, ForeignVhost, take_over
@@ -166,16 +166,14 @@ async def test_a_vhost_at_its_queue_limit_is_reported_as_that_until_the_limit_is
     limit = f"{path(broker_url, 'vhost-limits')}/max-queues"
     async with member(broker_url, OURS) as first:
         management.request("PUT", limit, {"value": 1})
-        second = Publisher(broker_url, "second")
         try:
-            await second.start(store=OURS)
-            await until_async(lambda: "is at its queue limit" in second.trouble)
-            assert (second.foreign, "max-queues" in second.trouble) == (None, True)
+            async with member(broker_url, OURS, "second") as second:
+                assert second.foreign is None
+                with pytest.raises(ForeignVhost):
+                    await Publisher(broker_url, "third").start(store=THEIRS)
             assert "is at its queue limit" in await first.declare_work_queue("mail")
-            with pytest.raises(Unreachable, match="is at its queue limit"):
-                await first.declare()
-            management.delete(limit)
-            await until_async(lambda: second.up)
+            assert "is at its queue limit" in (await first.declare())[0]
+            assert "max-queues" in first.problems()["broker_limit"]
         finally:
             management.delete(limit)
-            await second.close()
+        assert (await first.declare(), await first.declare_work_queue("mail"), first.problems()) == ([], None, {})

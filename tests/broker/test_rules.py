@@ -165,6 +165,23 @@ async def test_a_queue_that_a_limit_refuses_leaves_the_others_working_and_begins
         assert (pair.consumer.problems(), pair.consumer.epoch) == ({}, epoch)
 
 
+async def test_a_new_member_at_the_queue_limit_serves_the_queues_that_exist(broker_url, management):
+    async with Pair(broker_url) as pair:
+        got, late = [], Consumer(broker_url, "late", on_up=lambda: late.declare(None))
+        await late.subscribe(CONTROL, got.append)
+        await late.consume(MAIL, 1, got.append)
+        management.delete(f"{path(broker_url, 'queues')}/{rung(17)}")
+        with rule(management, f"{path(broker_url, 'vhost-limits')}/max-queues", {"value": 1}):
+            await late.start(BOUND, store=OURS)
+            await pair.send("work")
+            await until_async(lambda: got)
+            assert rung(17) in late.problems()["broker_limit"]
+        await late._renew()
+        await pair.publisher.send(Outgoing(CONTROL, "", b"cancel", "1"))
+        await until_async(lambda: bodies(got) == ["work", "cancel"])
+        await late.close()
+
+
 # Stalls
 
 

@@ -135,7 +135,10 @@ def test_a_setting_names_the_management_api(store_url, broker_url, services, man
     set_policy(management, broker_url, "^rota.delay", **{"dead-letter-routing-key": "failed"})
     exchanges = {"pattern": "^rota.jobs$", "apply-to": "exchanges", "definition": {"alternate-exchange": "rest"}}
     management.request("PUT", f"/api/policies{urlsplit(broker_url).path}/rest", exchanges)
-    ladder, jobs = sorted(checks(services.management), key=lambda check: check.text)
+    operators = {"pattern": "^rota.commands$", "apply-to": "queues", "definition": {"message-ttl": 5}}
+    management.request("PUT", f"/api/operator-policies{urlsplit(broker_url).path}/short", operators)
+    ladder, jobs, commands = sorted(checks(services.management), key=lambda check: check.text)
+    assert commands.text == "policy short sets message-ttl 5 for rota.commands"
     assert "dead-letter-routing-key failed for rota.delay.v1.00 and 17 more" in ladder.text
     assert ladder.remedy.startswith("retries lose their route")
     assert (jobs.state, jobs.text) == ("warning", "policy rest sets alternate-exchange rest for rota.jobs")

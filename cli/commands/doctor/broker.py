@@ -103,9 +103,11 @@ async def _broker_checks(publisher: Publisher, queues: list[str]) -> AsyncIterat
         remedy = "doctor has restored the binding, and dead letters arrive within minutes; find out who removed it"
         yield Check("dead letters", "failed", text, remedy)
     drifts = await publisher.declare()
-    for drift in drifts:
+    for drift in [] if any(map(reached, drifts)) else drifts:  # the bindings of a refused queue differ, too
         remedy = "Rota never changes existing objects: delete it when it is empty, and a member declares it again"
         yield Check("topology", "warning", drift, remedy)
+    if refused := next(filter(reached, drifts), None):
+        yield Check("topology", "failed", refused, "see the message")
     if not drifts:
         yield Check("topology", "ok", "as declared")
     async for check in _queue_checks(publisher, queues):

@@ -28,13 +28,14 @@ from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.connection import guarded
 from rota.sched.broker.rabbitmq.link import BrokerLink
 from rota.sched.broker.rabbitmq.owner import claim
-from rota.sched.broker.topology import work_queue
+from rota.sched.broker.topology import CONTROL
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rota.sched.broker.protocol import OnMessage, OnUp
     from rota.sched.broker.rabbitmq.connection import Wire
+    from rota.sched.broker.topology import Topology
 
 log = logging.getLogger(__name__)
 
@@ -128,10 +129,11 @@ class Consumer(BrokerLink):
             await self._stop(queue)
             await self._begin(queue)
 
-    async def declare_work_queue(self, queue: str) -> str | None:
-        difference = await super().declare_work_queue(queue)
-        await self._begin(work_queue(queue))
-        return difference
+    async def declare(self, topology: Topology | None = None) -> list[str]:
+        differences = await super().declare(topology)
+        for queue in self._queues.keys() - self._tags.keys():  # a limit may have refused them before
+            await self._begin(queue)
+        return differences
 
     async def subscribe(self, exchange: str, on_message: OnMessage, keys: Sequence[str] = ("",)) -> None:
         """Receives the messages of an exchange, also after reconnects. `keys` are the binding keys for a topic exchange.
@@ -313,20 +315,35 @@ class Consumer(BrokerLink):
 
     async def _listen(self, subscription: _Subscription) -> None:
         async with self._changing:
-            channel = await self._free_channel()
+            subscription.queue = ""
+            if not (queue := await self._temporary_queue(optional=subscription.exchange == CONTROL)):
+                return
+            channel, subscription.queue = await self._free_channel(), queue
             channel.consumers += 1
-            calls, raw = channel.calls, channel.calls.raw
-            declared = await calls.call(raw.queue_declare, queue="", exclusive=True, auto_delete=True, arguments=_BOUND)
-            queue = subscription.queue = declared.method.queue
+            calls = channel.calls
             await _bind(calls, subscription)
 
             def receive(_: Any, method: Any, properties: Any, body: bytes) -> None:
                 subscription.on_message(Delivery(0, 0, queue, body, properties, method.redelivered))
 
-            await calls.call(raw.basic_consume, queue=queue, on_message_callback=guarded(receive), auto_ack=True)
+            await calls.call(calls.raw.basic_consume, queue=queue, on_message_callback=guarded(receive), auto_ack=True)
+
+    async def _temporary_queue(self, *, optional: bool) -> str:
+        """Declares a queue that ends with this connection. Empty if it is `optional`, and a limit refuses it."""
+        async with self._declare() as declarer:
+            calls, options = await declarer.channel(), {"exclusive": True, "auto_delete": True, "arguments": _BOUND}
+            try:
+                return str((await calls.call(calls.raw.queue_declare, queue="", **options)).method.queue)
+            except ChannelGone as gone:
+                if not (optional and (limit := limits.reached(gone))):
+                    raise
+                log.warning("a cancel reaches this worker only with its next heartbeat, because %s", limit)
+                return ""
 
     async def _renew(self) -> None:
         """RabbitMQ tells no one of a lost binding, nor of a lost mark."""
+        for subscription in [each for each in self._subscriptions if not each.queue]:
+            await self._listen(subscription)
         async with self._changing, self._declare() as declarer:
             for subscription in [each for each in self._subscriptions if each.queue]:
                 await _bind(await declarer.channel(), subscription)

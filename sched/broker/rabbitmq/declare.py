@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import Depth
 from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
-from rota.sched.broker.rabbitmq.limits import reached
-from rota.sched.broker.topology import WORK_PREFIX, Binding, Exchange, Queue, Topology
+from rota.sched.broker.rabbitmq.limits import QUEUES, reached
+from rota.sched.broker.topology import Binding, Exchange, Queue, Topology
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -105,7 +105,7 @@ class Declarer:
         except ChannelGone as gone:
             if limit := reached(gone):
                 self.refused[name] = str(limit)
-                if name.startswith(WORK_PREFIX) and gone.reply_code == 406:  # members go on with the other queues
+                if limit.limit is QUEUES:  # members go on with the other queues
                     return str(limit)
                 raise limit from gone
             if gone.reply_code not in {403, 404, 405, 406}:

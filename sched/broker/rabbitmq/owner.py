@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import Refused, Unreachable
 from rota.sched.broker.rabbitmq.channel import ChannelGone
 from rota.sched.broker.rabbitmq.declare import Declarer
-from rota.sched.broker.rabbitmq.limits import reached
+from rota.sched.broker.rabbitmq.limits import QUEUES, reached
 
 if TYPE_CHECKING:
     from rota.sched.base.urls import BrokerAddress
@@ -45,6 +45,8 @@ async def claim(declarer: Declarer, address: BrokerAddress, store: str) -> None:
         await calls.call(calls.raw.queue_bind, queue=here, exchange=MARK)
     except ChannelGone as gone:
         if limit := reached(gone):
+            if limit.limit is QUEUES:  # the mark is there, and work matters more than the guard against a takeover
+                return
             raise limit from gone
         if gone.reply_code == 406 and "inequivalent arg" in str(gone):
             raise ForeignVhost(_refusal(address, store, str(gone))) from None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
@@ -146,12 +147,15 @@ class _Api:
 
 
 def _find(api: _Api, names: Namespace, ack_timeout: float) -> list[BrokerPolicy]:
-    query = "?disable_stats=true&columns=name,policy,operator_policy"
+    query = "?disable_stats=true&columns=name,policy"
     queues = [each for each in api.get("queues", query) if each["name"].startswith(names.outward(OWN))]
     exchanges = [each for each in api.get("exchanges", query) if each["name"].startswith(names.outward(OWN))]
     found = []
-    for kind, path in (("policy", "policies"), ("operator_policy", "operator-policies")):
-        for policy in api.get(path):
+    operators = api.get("operator-policies")
+    for queue in queues:  # RabbitMQ 3.10 does not say which of them applies to a quorum queue
+        queue["operator"] = _first_match(operators, queue["name"])
+    for kind, policies in (("policy", api.get("policies")), ("operator", operators)):
+        for policy in policies:
             hit = [[each["name"] for each in some if each.get(kind) == policy["name"]] for some in (queues, exchanges)]
             settings, places = {}, dict[str, None]()
             for key, value in policy["definition"].items():
@@ -160,6 +164,17 @@ def _find(api: _Api, names: Namespace, ack_timeout: float) -> list[BrokerPolicy]
             if settings:
                 found.append(BrokerPolicy(policy["name"], settings, list(places)))
     return found
+
+
+def _first_match(policies: list[dict[str, Any]], queue: str) -> str | None:
+    """The name of the policy with the highest priority that applies to a quorum queue."""
+    for policy in sorted(policies, key=lambda each: -each.get("priority", 0)):
+        with suppress(re.error):
+            if policy.get("apply-to", "all") in {"all", "queues", "quorum_queues"} and re.search(
+                policy["pattern"], queue
+            ):
+                return str(policy["name"])
+    return None
 
 
 def _changed_by(key: str, queues: list[str], exchanges: list[str]) -> list[str]:

@@ -258,7 +258,9 @@ class _Errand:
 
     def _confirm(self) -> None:
         self._confirmed = True
-        self._obstacle = "no scheduler has answered. Check that one is running and reaches its store"
+        self._obstacle = (
+            "no scheduler has answered. Check that one is running and reaches its store, and `rota parked list`"
+        )
 
     def _unreachable(self, reason: object) -> None:
         self._obstacle = f"the broker {self._address.masked} cannot be reached: {reason}"
