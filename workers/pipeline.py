@@ -44,7 +44,7 @@ from rota.sched.model.attempts import SPOILED, WORKS_ON, Begins, End, entry
 from rota.sched.model.limits.pace import MOMENT
 from rota.sched.model.states import is_idle, of_later_release
 from rota.sched.store.common.limits.admission import keeps_others_out
-from rota.workers.attempts.attempt import Attempt, Bundle, DeliveredRun
+from rota.workers.attempts.attempt import NOT_REPEATED, Attempt, Bundle, DeliveredRun
 from rota.workers.attempts.handover import NOTHING
 from rota.workers.attempts.judge_attempt import after_lost_commit, has_failed, judge
 from rota.workers.attempts.slots import BATCH, Slots
@@ -103,8 +103,9 @@ class Pipeline:
     def __post_init__(self) -> None:
         self.executor = self.execute(self._judge)
         self._wake = asyncio.Event()
+        repeatable = all(handler.repeatable for handler in self.handlers.values())
         self.slots = Slots(
-            self.settings.concurrency, self.trust, lambda: self.writes.spared + len(self._stuck), self._wake
+            self.settings.concurrency, self.trust, lambda: self.writes.spared + len(self._stuck), self._wake, repeatable
         )
         self.running = self.slots.running
         self.begun: Counter[str] = Counter()
@@ -555,7 +556,10 @@ class Pipeline:
             elif not attempt.completed and attempt not in ended:
                 attempt.released = True
                 note = entry(attempt.run.attempt, kind, f"worker {self.member} {why}")
-                self._end(attempt, attempt.end("release", error=note))
+                if attempt.started and not attempt.handler.repeatable:
+                    self._end(attempt, attempt.end("dead", f"its worker {why}, {NOT_REPEATED}", error=note))
+                else:
+                    self._end(attempt, attempt.end("release", error=note))
 
     def drop(self) -> None:
         """Ends the membership. Its messages and runs now belong to other workers."""

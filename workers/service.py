@@ -374,7 +374,7 @@ class Worker:
             await asyncio.wait([ending])
             await asyncio.to_thread(heart.stop)
             if heart.cut_off and pipeline.lost:
-                self._cut_off[member] = pipeline.lost
+                self._cut_off[member] = [run for run in pipeline.lost if pipeline.handlers[run.handler].repeatable]
                 await self._pardon()
         for half in (beginning, ending):
             if not half.cancelled():

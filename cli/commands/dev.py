@@ -87,6 +87,7 @@ def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
     try:
         found = replace(found, app=_same_file(found.app, load_app(found.app)))
         loaded = load_app(found.app)
+        found = found.with_defaults(loaded.defaults, os.environ, options)
         queue_weights(loaded, found)  # after a change of the code, this error also waits for the next one
     except UsageError as error:
         if not os.environ.get(AGAIN):
@@ -129,7 +130,7 @@ def _same_file(reference: str, app: App) -> str:
     for name, other in list(sys.modules.items()):
         if file and getattr(other, "__dict__", {}).get("__file__") == file:
             twin = getattr(other, attribute, app)
-            if len(twin.handlers) > len(app.handlers):
+            if len(getattr(twin, "handlers", ())) > len(app.handlers):
                 return f"{name}:{attribute}"
     return reference
 

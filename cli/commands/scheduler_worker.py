@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -126,6 +127,7 @@ def worker(app: list[str] | None, queue: list[str] | None, **options: Any) -> No
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
     loaded = _load(settings)
+    settings = settings.with_defaults(loaded.defaults, os.environ, options)
     if settings.processes > 1 or settings.replaces_processes:
         queue_weights(loaded, settings)  # an error is reported once, and not by each process
         refuse_green_threads()

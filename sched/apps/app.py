@@ -139,6 +139,10 @@ class App:
         self.schedules: dict[str, NamedSchedule] = {}
         self.run_hooks: list[Hook] = []
         self.worker_hooks: list[Hook] = []
+        self.queues: set[str] = set()
+        """Queues that a worker serves although no handler declares them. An adapter sets this, and `defaults`."""
+        self.defaults: dict[str, object] = {}
+        """Settings for a worker that neither an option nor a variable gives."""
 
     def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]:
         handler, own = self.handlers.get(call.handler), bool(self.store or self.submit_hooks)

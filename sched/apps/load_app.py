@@ -15,6 +15,9 @@ from rota.sched.base.errors import UsageError
 if TYPE_CHECKING:
     from types import ModuleType
 
+ADAPTERS = {"celery.app.base": "rota.contrib.celery"}
+"""For the module of another framework's app, the module whose function `adopt` makes an App of it."""
+
 
 def load_app(reference: str) -> App:
     """Imports the module in `module:attribute` and returns its App. The current directory is on the import path.
@@ -45,10 +48,22 @@ def find_app(reference: str) -> App:
     app = getattr(module, attribute, None)
     if isinstance(app, App):
         return app
+    if adapter := next((ADAPTERS[name] for kind in type(app).__mro__ if (name := kind.__module__) in ADAPTERS), None):
+        return _adopted(reference, adapter, app)
     found = f"has a {type(app).__name__} there" if hasattr(module, attribute) else "has no such attribute"
     apps = [name for name, value in vars(module).items() if isinstance(value, App)]
     remedy = f"did you mean {module_name}:{apps[0]}?" if apps else f"put {attribute} = App({module_name!r}) there"
     raise UsageError(f"app {quoted(reference)}: module {module_name} {found}, not a rota.App: {remedy}")
+
+
+def _adopted(reference: str, adapter: str, foreign: object) -> App:
+    try:
+        app: App = importlib.import_module(adapter).adopt(foreign)
+    except UsageError:
+        raise
+    except Exception as error:
+        raise _failed(reference, "importing the modules of its tasks", error) from error
+    return app
 
 
 def _import(name: str, reference: str) -> ModuleType:

@@ -25,6 +25,7 @@ class _Together(App):
         for app in reversed(apps):
             self.handlers |= app.handlers
             self.weights |= app.weights
+            self.defaults |= app.defaults
 
     @property
     def apps(self) -> Sequence[App]:
@@ -42,7 +43,9 @@ def together(apps: Iterable[App]) -> App:
 
 def queues_of(app: App) -> set[str]:
     """The queues that an app declares."""
-    return {name for each in app.apps for name in (each.name, *(one.queue for one in each.handlers.values()))}
+    return {
+        name for each in app.apps for name in (each.name, *each.queues, *(one.queue for one in each.handlers.values()))
+    }
 
 
 def rows_of(app: App, *, limits: bool = True) -> list[HandlerRow]:

@@ -16,7 +16,7 @@ from typing import Any, Literal
 
 from rota.sched.base.errors import UsageError
 
-Extra = Literal["metrics", "mysql", "web"]
+Extra = Literal["celery", "metrics", "mysql", "web"]
 
 
 def requirements(extra: Extra) -> list[str]:

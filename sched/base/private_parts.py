@@ -48,6 +48,7 @@ class Part(NamedTuple):
 _POSTGRES, _SQL = "rota.sched.store.postgres.store", "rota.sched.store.sql.store"
 _MEMBER, _WORKER = "rota.sched.member.heartbeat", "rota.workers"
 _DJANGO, _TASKS, _SANDBOX = "rota.contrib.django.apps", "rota.contrib.django.tasks_api", "rota.testing"
+_CELERY = "rota.contrib.celery.adopt"
 
 # fmt: off
 PARTS = (
@@ -123,6 +124,10 @@ PARTS = (
          "Each run gets a thread of its own for `sync_to_async`, and leaves no event loop behind in it."),
     Part("asgiref.sync:AsyncToSync", "executors", (_DJANGO, _SANDBOX),
          "In a sandbox, the test's thread serves the ORM's async methods, because only it sees the data of a `TestCase`."),
+    Part("celery.app.trace", "build_tracer(name,task,hostname,app) setup_worker_optimizations(app,hostname) task_has_custom(task,attr)", (_CELERY,),
+         "Celery's own tracer runs each task, so that its signals, hooks, canvas and results stay as they are."),
+    Part("celery._state", "_set_task_join_will_block(blocks)", (_CELERY,),
+         "As in Celery's pool, a task that waits for another one gets an error instead of a deadlock."),
     Part("sentry_sdk.scope:Scope",
          "fork(self) set_isolation_scope(scope) set_current_scope(scope) set_new_propagation_context(self) apply_to_event(self,event,hint)",
          (_WORKER, "sentry_sdk:get_isolation_scope"),

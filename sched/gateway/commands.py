@@ -42,6 +42,7 @@ from rota.sched.model.edits import (
     Update,
 )
 from rota.sched.model.filters import RUN_FILTERS
+from rota.sched.model.inheritance import CHECKSUM
 from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import check_size
@@ -294,6 +295,8 @@ def job_of(command: SubmitCommand, known: Mapping[str, HandlerRow]) -> NewJob:
 def _resolved(submission: Submission, known: Mapping[str, HandlerRow]) -> tuple[Call, Options]:
     """The call with the name and queue of its announced handler, and the options with such calls for the members."""
     call = submission.call
+    if CHECKSUM in (submission.options.get("meta") or {}):
+        raise UsageError(f"meta has the key {CHECKSUM}, which only Rota sets: use another one")
     row = unambiguous(call.handler, known.get(call.handler))
     check_args(row.schema, call.args, row.name)
     call = Call(row.name, call.args, row.queue)

@@ -79,6 +79,8 @@ class Handler(Generic[P, R]):
         self.app: Owner | None = None
         self.thread_hook: Callable[[], AbstractContextManager[object]] | None = None
         """A framework's hook for what belongs to a thread. With it, each run has a thread, also that of an async handler."""
+        self.repeatable = True
+        """An adapter sets this to False if a run has to die instead of starting again, after its worker was lost or stopped."""
         self.hooks: list[Hook] = []
         """The hooks of the app around its runs."""
         self.is_async = inspect.iscoroutinefunction(called(function))

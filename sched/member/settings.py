@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field, fields, replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
@@ -169,6 +169,17 @@ class Settings:
         if days := environ.get("ROTA_HISTORY_DAYS"):
             found["history_days"] = days
         return cls(**_with_history_keep(found, given))
+
+    def with_defaults(
+        self, defaults: Mapping[str, Any], environ: Mapping[str, str], given: Mapping[str, Any]
+    ) -> Settings:
+        """Returns these settings with the defaults of an app, where neither a variable nor one of the `given` options has a value."""
+        unset = {
+            name: value
+            for name, value in defaults.items()
+            if given.get(name) is None and not environ.get(_variable(name))
+        }
+        return replace(self, **unset) if unset else self
 
     def need(self, *names: str) -> Settings:
         """Returns these settings. Raises UsageError unless all settings in `names` have a value."""

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 META_LIMIT = 4096
 """The size limit of `meta`, in bytes of JSON."""
+CHECKSUM = "rota.checksum"
+"""The key in `meta` with which an adapter vouches for the arguments of one job. AMQP refuses it, and no job inherits it."""
 
 
 class Inheritance(NamedTuple):
@@ -35,6 +37,7 @@ def carried(call: Call, own: object = None) -> dict[str, Any] | None:
     """Returns the `meta` of a new job: the inherited one, then that of the app's hooks, then its `own`. The later one wins."""
     inherited, hooks = INHERITANCE.get(), () if call.app is None else call.app.submit_hooks
     found = dict(inherited.meta or {}) if inherited else {}
+    found.pop(CHECKSUM, None)
     for hook in hooks:
         found |= _checked(hook(call), f"the result of hook {getattr(hook, '__name__', 'on_submit')}")
     found |= _checked(own, "meta")

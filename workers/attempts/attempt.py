@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+NOT_REPEATED = "and it may have done a part of its work, which must not be repeated without a redrive"
+
 
 class Block(Protocol):
     """An open transaction of a handler. `HandlerTransaction` documents the methods."""
@@ -127,9 +129,11 @@ class Attempt:
                 )
 
     def arguments(self) -> dict[str, Any]:
-        """Returns the arguments by name. Raises NoRetry if they are invalid, and UnknownArgument if the run needs a newer worker."""
+        """Returns the arguments by name. Raises NoRetry if the run cannot start with them, and UnknownArgument if the run needs a newer worker."""
         if self.unreadable:
             raise UnknownArgument(self.unreadable)
+        if self.run.losses and not self.handler.repeatable:
+            raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
         try:
             by_name = self.handler.schema["additionalProperties"] is False  # only `**more` shows the order
             args = loads_by_name(self.run.args) if by_name else loads(self.run.args)

@@ -29,12 +29,14 @@ class Slots:
 
     spared: returns the number of attempts that wait for their writes, and take no slot.
     wake: is set when a slot becomes free.
+    ahead: whether runs may begin before their slots are free. The loss of the worker counts for them, too.
     """
 
     concurrency: int
     trust: Trust
     spared: Callable[[], int]
     wake: asyncio.Event
+    ahead: bool = True
 
     def __post_init__(self) -> None:
         self.open = True
@@ -100,7 +102,8 @@ class Slots:
         self.locked.difference_update(attempts)
         if freed := [each for each in attempts if self.running.pop((each.run.key, each.run.fence), None)]:
             now = time.monotonic()
-            self._short.extend([now for each in freed if now - each.began < 1.0 and not each.released])
+            if self.ahead:
+                self._short.extend([now for each in freed if now - each.began < 1.0 and not each.released])
             self._stir(now)
             self.wake.set()
 

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rota.workers.isolated")
 
+PROCESS_NAME = "handler"
 IDLE_SECONDS = 60.0
 """The time after which an idle process ends."""
 START_SECONDS = 60.0
@@ -284,7 +285,7 @@ class _Child:
         self._connection, there = socket.socketpair()
         with there, metrics.add_child() if metrics else contextlib.nullcontext() as reports:
             self._process = mp.get_context("spawn").Process(
-                target=live, args=(settings, there, prepare, reports), name="handler"
+                target=live, args=(settings, there, prepare, reports), name=PROCESS_NAME
             )
             try:
                 _start_shielded(self._process)

@@ -1,0 +1,78 @@
+"""Tells Celery of the ends that its tracer has not seen: a killed process, a lost worker, an expiry and a cancel."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any
+
+from billiard.einfo import ExceptionInfo
+from celery import signals, states
+from celery.app.trace import task_has_custom
+from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
+from rota.contrib.celery import sending
+from rota.sched.client import default
+
+if TYPE_CHECKING:
+    from celery.app.task import Context as Request
+    from rota.sched.handlers.context import Context
+    from rota.sched.model.on_dead import DeadRun
+
+REPORTED = "Celery has reported this failure."
+"""The note at the end of a traceback whose error the tracer has handled."""
+EXPIRED = "the task has expired"
+OVERLAP = timedelta(minutes=1)
+"""A look for cancels goes back this far before the last one, because a cancel may commit late."""
+
+
+def _stores_errors(task: Any, request: Request) -> bool:
+    if task is None:
+        return True
+    ignored = task.ignore_result if request.ignore_result is None else request.ignore_result
+    return bool(not ignored or task.store_errors_even_if_ignored)
+
+
+def revoked(celery: Any, request: Request, reason: str) -> None:
+    """Marks a task as revoked. `reason` is `revoked`, `terminated` or `expired`."""
+    task = celery.tasks.get(request.get("task") or "")
+    backend = (task or celery).backend
+    backend.mark_as_revoked(request.id, reason, request=request, store_result=_stores_errors(task, request))
+    if task is not None:
+        how = {"terminated": reason == "terminated", "signum": None, "expired": reason == "expired"}
+        signals.task_revoked.send(sender=task, request=request, **how)
+
+
+def failed(celery: Any, task: Any, request: Request, dead: DeadRun) -> None:
+    """Does for a dead run what the tracer does for an exception."""
+    error: Exception = WorkerLostError(dead.reason)
+    if task is None:
+        error = NotRegistered(request.get("task") or dead.handler)
+    elif dead.error_type == "TimeoutError":
+        error = TimeLimitExceeded((request.timelimit or [None])[0] or task.time_limit)
+    try:
+        raise error  # noqa: TRY301 - receivers expect a traceback
+    except Exception:  # noqa: BLE001
+        info = ExceptionInfo()
+    backend = (task or celery).backend
+    backend.mark_as_failure(
+        request.id, error, info.traceback, request=request, store_result=_stores_errors(task, request)
+    )
+    if task is not None:
+        called = {"args": request.args, "kwargs": request.kwargs}
+        task.on_failure(error, request.id, *called.values(), info)
+        if task_has_custom(task, "after_return"):
+            task.after_return(states.FAILURE, error, request.id, *called.values(), None)
+        how = {"exception": error, "traceback": error.__traceback__, "einfo": info}
+        signals.task_failure.send(sender=task, task_id=request.id, **called, **how)
+
+
+def find_cancels(ctx: Context, handlers: set[str]) -> int:
+    """Reports the tasks that people have cancelled in Rota since the last successful look. Returns their number."""
+    client, found = default.clients_of(None).blocking, 0
+    last = next(iter(client.runs(job=ctx.job_id, state="succeeded", limit=1)), None)
+    since = datetime.fromisoformat(last["scheduled_for"]) - OVERLAP if last else ctx.scheduled_for - timedelta(days=1)
+    for state in ("cancelled", "expired"):
+        for row in client.runs(state=state, since=since):
+            if row["handler"] in handlers and row["reason"] != EXPIRED and isinstance(row["args"], dict):
+                sending.report_cancelled(row["job_id"], row, "expired" if state == "expired" else "revoked")
+                found += 1
+    return found

@@ -1,0 +1,186 @@
+"""Turns Celery's messages into the arguments of jobs, and back. Pure.
+
+A job has the arguments of its task by name, so that people can read them, and filters and limits can use them. Everything else is in the
+argument `_celery`, the *envelope*:
+
+    positional  the names of the arguments that were given by position
+    orders      the keys of those objects whose order Rota's JSON would change
+    headers, properties, embed   as in Celery's protocol
+    body        the whole body, instead of named arguments and `embed`, if JSON in a store cannot hold it exactly
+    lifetime    for a schedule: the seconds after which a tick expires
+
+An envelope can name other tasks, and hold a pickle. So it counts only with its checksum in the job's `meta`, which neither AMQP nor SQL can
+set. Without that, a job can only have what a plain call of its own task has.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import math
+import re
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from celery.app.task import Context
+from kombu import compression, serialization
+from kombu.utils import json as kombu_json
+from rota.sched.base.errors import UsageError
+from rota.sched.base.json_schema import check_json
+from rota.sched.base.storable import clean
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.inheritance import CHECKSUM
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+ENVELOPE = "_celery"
+JSON = "application/json"
+_HARMLESS = {"positional", "orders", "headers", "properties", "lifetime"}
+_OWN_HEADERS = {*vars(Context), "task"} - {"timelimit", "ignore_result", "shadow"}
+"""The headers that only Celery sets."""
+_OPTIONAL = ("eta", "expires", "group", "group_index", "parent_id", "shadow", "stamped_headers")
+"""The headers that are left out if they are None, which is what a request has without them."""
+_PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
+_canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode
+
+
+def name_of(text: str) -> str:
+    """Rota's name for a task, a queue or a schedule: `shop-tasks-send` for `shop.tasks.send`."""
+    if _PLAIN_NAME.fullmatch(text):
+        return text.replace(".", "-")
+    readable = re.sub(r"[^A-Za-z0-9_]+", "-", text).strip("-")[-91:]
+    return f"{readable}-{hashlib.sha256(text.encode(errors='replace')).hexdigest()[:8]}"
+
+
+@dataclass
+class Message:
+    """A message as Celery has sent it. `embed` has the callbacks, errbacks, chain and chord."""
+
+    args: Sequence[Any]
+    kwargs: dict[str, Any]
+    embed: dict[str, Any] = field(default_factory=dict)
+    headers: dict[str, Any] = field(default_factory=dict)
+    properties: dict[str, Any] = field(default_factory=dict)
+    lifetime: float | None = None
+
+
+class _Inexact(Exception):  # noqa: N818 - a signal
+    """JSON in a store would change a value."""
+
+
+def pack(sent: Mapping[str, Any], parameters: Sequence[str] = ()) -> dict[str, Any]:
+    """Returns the arguments of the job for a message of kombu.
+
+    parameters: the names of the task's positional parameters, if the sender knows them.
+    """
+    headers = {name: value for name, value in sent["headers"].items() if value is not None or name not in _OPTIONAL}
+    around = json.loads(kombu_json.dumps({"headers": headers, "properties": sent["properties"]}))
+    body, packed = sent["body"], headers.get("compression")
+    if sent["content-type"] == JSON and not packed:
+        try:
+            return _by_name(json.loads(body), around, parameters)
+        except (_Inexact, UsageError, RecursionError):
+            pass
+    raw = body.encode(sent["content-encoding"], "surrogatepass") if isinstance(body, str) else body
+    kind = {
+        "type": sent["content-type"],
+        "encoding": sent["content-encoding"],
+        "base64": base64.b64encode(raw).decode(),
+    }
+    shown = {name: clean(str(headers.get(f"{name}repr", ""))) for name in ("args", "kwargs")}
+    return {ENVELOPE: {"body": kind, "around": json.dumps(around), "shown": shown}}
+
+
+def _by_name(body: list[Any], around: dict[str, Any], parameters: Sequence[str]) -> dict[str, Any]:
+    """Raises _Inexact or UsageError."""
+    args, kwargs, embed = body
+    names = [parameters[n] if n < len(parameters) else f"arg{n}" for n in range(len(args))]
+    named = {**dict(zip(names, args, strict=True)), **kwargs}
+    if ENVELOPE in named or len(named) < len(args) + len(kwargs):
+        raise _Inexact
+    envelope = {
+        **around,
+        "positional": names,
+        "embed": {name: each for name, each in embed.items() if each is not None},
+    }
+    orders: dict[frozenset[str], list[str]] = {}
+    _note_orders([args, kwargs, *envelope["embed"].values(), *around["headers"].values()], orders)
+    envelope["orders"] = [keys for keys in orders.values() if keys != sorted(keys)]
+    named[ENVELOPE] = {name: value for name, value in envelope.items() if value}
+    check_json(named, "args")
+    return named
+
+
+def _note_orders(value: Any, orders: dict[frozenset[str], list[str]]) -> None:
+    """Notes the order of each set of keys. Raises _Inexact if one has two, or for a number that Postgres would write in another way."""
+    if type(value) is dict:
+        if len(keys := list(value)) > 1 and orders.setdefault(frozenset(keys), keys) != keys:
+            raise _Inexact
+        value = list(value.values())
+    if type(value) is list:
+        for each in value:
+            _note_orders(each, orders)
+    elif type(value) is float and (not abs(value) < 1e16 or (value == 0 and math.copysign(1, value) < 0)):
+        raise _Inexact
+
+
+def checksum(arguments: Mapping[str, Any]) -> dict[str, str]:
+    """The `meta` that vouches for the envelope of a job."""
+    return {CHECKSUM: hashlib.sha256(_canonical(arguments.get(ENVELOPE)).encode()).hexdigest()[:40]}
+
+
+def headers_of(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """The headers of a job as JSON, without a check of their origin."""
+    envelope = arguments.get(ENVELOPE) or {}
+    headers: dict[str, Any] = (json.loads(envelope["around"]) if "around" in envelope else envelope).get("headers", {})
+    return headers
+
+
+def unpack(arguments: Mapping[str, Any], meta: Mapping[str, Any], accept: Sequence[str]) -> Message:
+    """Returns the message of a job. Raises NoRetry if it may not be read.
+
+    accept: the app's `accept_content`.
+    """
+    named = dict(arguments)
+    envelope = named.pop(ENVELOPE, None) or {}
+    if not (checksum(arguments).items() <= meta.items() or _is_harmless(envelope)):
+        raise NoRetry(
+            f"the argument {ENVELOPE} was not written by Celery's transport, or has been changed: submit only the task's own arguments"
+        )
+    if "body" in envelope:
+        if named:
+            raise NoRetry(
+                f"this job has its arguments in one serialized body, so {min(named)} cannot be set: send the task again"
+            )
+        around = kombu_json.loads(envelope["around"])
+        args, kwargs, embed = _load(envelope["body"], around["headers"].get("compression"), accept)
+        return Message(args, kwargs, embed or {}, **around)
+    if missing := [name for name in envelope.get("positional", ()) if name not in named]:
+        raise NoRetry(f"the job lacks the argument {missing[0]}: redrive it with that argument")
+    args = [named.pop(name) for name in envelope.get("positional", ())]
+    parts = [args, named, *(envelope.get(name, {}) for name in ("embed", "headers", "properties"))]
+    orders = {frozenset(keys): keys for keys in envelope.get("orders", ())}
+    args, kwargs, embed, headers, properties = kombu_json.loads(json.dumps(_ordered(parts, orders)))
+    return Message(args, kwargs, embed, headers, properties, envelope.get("lifetime"))
+
+
+def _is_harmless(envelope: object) -> bool:
+    if not isinstance(envelope, dict) or not envelope.keys() <= _HARMLESS:
+        return False
+    return not _OWN_HEADERS & set(envelope.get("headers", ())) and "reply_to" not in envelope.get("properties", ())
+
+
+def _load(body: Mapping[str, str], packed: str | None, accept: Sequence[str]) -> Any:
+    raw, allowed = base64.b64decode(body["base64"]), {JSON, *serialization.prepare_accept_content(accept)}
+    if body["type"] not in allowed:
+        raise NoRetry(f"the app does not accept {body['type']}: add it to accept_content, and redrive the run")
+    text = compression.decompress(raw, packed) if packed else raw
+    return serialization.loads(text, body["type"], body["encoding"], accept=allowed)
+
+
+def _ordered(value: Any, orders: Mapping[frozenset[str], list[str]]) -> Any:
+    if type(value) is dict:
+        return {key: _ordered(value[key], orders) for key in orders.get(frozenset(value)) or sorted(value)}
+    return [_ordered(each, orders) for each in value] if type(value) is list else value

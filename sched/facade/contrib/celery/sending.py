@@ -1,0 +1,197 @@
+"""Stores the job for a message of Celery, and revokes it.
+
+A job has the id of its task as its key, so that `revoke` and `rota show` find it. Celery lets several messages have one id. If the job with
+that key is still alive, the next one gets the key `ID#2`, and so on.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import inspect
+import itertools
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any
+
+from celery import current_app
+from rota.contrib.celery import messages
+from rota.contrib.celery.messages import ENVELOPE, name_of
+from rota.sched.base.errors import Conflict, NotFound
+from rota.sched.client import default
+from rota.sched.model.job import Call
+from rota.sched.timing.schedule import Once, at
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rota.sched.model.job import JobRef
+
+REVOKED = "celery-revoked"
+"""The handler that tells the result backend of a task that will not run."""
+MOST_TWINS = 20
+"""Further live jobs with the same task id get no key."""
+
+
+@dataclass(frozen=True)
+class Sent:
+    """A message that is to become a job."""
+
+    call: Call
+    task_id: str
+    eta: datetime | None
+    timeout: float | None
+
+    @classmethod
+    def of(cls, message: Mapping[str, Any], queue: str) -> Sent:
+        headers = message["headers"]
+        task = current_app.tasks.get(headers["task"]) if current_app.finalized else None
+        arguments = messages.pack(message, () if task is None else parameters(task))
+        call = Call(name_of(headers["task"]), arguments, name_of(queue))
+        return cls(
+            call, str(headers["id"]), instant(headers.get("eta")), (headers.get("timelimit") or [None])[0] or None
+        )
+
+    @property
+    def when(self) -> Once:
+        return Once() if self.eta is None else at(self.eta)
+
+    @property
+    def options(self) -> dict[str, Any]:
+        return {"timeout": self.timeout, "meta": messages.checksum(self.call.args)}
+
+
+@dataclass
+class Sender:
+    """The run of a task, as its messages meet it. `running.py` decides about those that wait here.
+
+    own: the messages with the task's own id: its retry, or its replacement.
+    later: the messages that were sent while writes were pending.
+    """
+
+    ctx: Any
+    task_id: str
+    queue: str
+    own: list[Sent] = field(default_factory=list)
+    later: list[Sent] = field(default_factory=list)
+
+    @property
+    def pending(self) -> bool:
+        """Whether the run has writes that wait for its completion."""
+        attempt = self.ctx._attempt  # noqa: SLF001 - no part of the public interface
+        return bool(attempt.pending) and attempt.block is None and not attempt.completed
+
+    @property
+    def repeats(self) -> bool:
+        """Whether an earlier attempt may have sent the same messages."""
+        return bool(self.ctx._attempt.run.losses)  # noqa: SLF001 - as above
+
+
+SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
+
+
+@lru_cache(maxsize=4096)
+def parameters(task: Any) -> tuple[str, ...]:
+    """The names of the arguments that a task takes by position."""
+    try:
+        found = inspect.signature(task.run).parameters.values()
+    except (TypeError, ValueError):
+        return ()
+    return tuple(each.name for each in found if each.kind in {each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD})
+
+
+def instant(value: str | datetime | None) -> datetime | None:
+    """A time of a message. Without a zone, it is in UTC, as for Celery's worker."""
+    found = datetime.fromisoformat(value) if isinstance(value, str) else value
+    return found if found is None or found.tzinfo else found.replace(tzinfo=UTC)
+
+
+def send(sent: Sent) -> None:
+    """Stores the job of a message, or leaves that to the end of the task that is running."""
+    sender = SENDER.get()
+    if sender is not None and sent.task_id == sender.task_id:
+        sender.own.append(sent)
+    elif sender is not None and sender.pending:
+        sender.later.append(sent)
+    else:
+        submit(sent, repeated=sender is not None and sender.repeats)
+
+
+def submit(sent: Sent, *, repeated: bool = False) -> None:
+    """Stores a job. A publish that kombu repeats has the same request, so it stores no second one.
+
+    repeated: the sender runs for a second time. A taken id is then that of a step of a chain or chord, which it has sent before.
+    """
+    with suppress(Conflict):
+        sent.call.submit(sent.when, key=key_of(sent.task_id), **sent.options)
+        return
+    if _is_revoked(sent.task_id):
+        report_revoked(sent.call.args, sent.call.queue, "revoked")
+    elif not repeated:
+        for key in keys_of(sent.task_id):
+            if not sent.call.submit(sent.when, key=key, on_conflict="keep", **sent.options).duplicate:
+                return
+        sent.call.submit(sent.when, **sent.options)
+
+
+def key_of(task_id: str) -> str:
+    return task_id if len(task_id) <= 190 and task_id.strip() else hashlib.sha256(task_id.encode()).hexdigest()
+
+
+def keys_of(task_id: str) -> Iterator[str]:
+    return itertools.chain([key_of(task_id)], (f"{key_of(task_id)}#{n}" for n in range(2, MOST_TWINS + 1)))
+
+
+def _is_revoked(task_id: str) -> bool:
+    """Whether a revoke has taken the key before the task was sent."""
+    try:
+        view = default.clients_of(None).blocking.get(f"key:{key_of(task_id)}")
+    except NotFound:  # the caller's transaction has stored it
+        return False
+    return any(row and row["handler"] == REVOKED for row in (view.job, *view.runs, *view.history))
+
+
+def revoke(task_id: str, *, terminate: bool) -> None:
+    """Cancels the jobs of a task. If there is none yet, one that is sent within the lifetime of a key does not run."""
+    client, found = default.clients_of(None).blocking, False
+    for key in keys_of(task_id):
+        try:
+            view = client.get(f"key:{key}")
+        except NotFound:
+            view = None
+        row = view and (view.job or next(iter(view.runs), None))
+        if row and row["handler"] == REVOKED:
+            return
+        try:
+            done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
+        except NotFound:
+            break
+        if view and row and (done.job or done.runs or done.asked):
+            report_cancelled(view.id, row, "terminated" if done.asked else "revoked")
+    if not found:
+        with suppress(Conflict):  # the task has just been sent
+            report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, None, "revoked", key_of(task_id))
+            return
+        revoke(task_id, terminate=terminate)
+
+
+def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
+    """Reports the cancel of a job once, whoever notices it. The history has no checksums, so this vouches for no pickle."""
+    arguments = row["args"]
+    if row["submitter"] is None and "id" in (headers := messages.headers_of(arguments)):
+        if "body" in arguments[ENVELOPE] and arguments[ENVELOPE]["body"]["type"] != messages.JSON:
+            arguments = {
+                ENVELOPE: {"headers": {name: value for name, value in headers.items() if name != "compression"}}
+            }
+        with suppress(Conflict):
+            report_revoked(arguments, row["queue"], reason, f"{REVOKED}:{job_id}")
+
+
+def report_revoked(arguments: Mapping[str, Any], queue: str | None, reason: str, key: str | None = None) -> JobRef:
+    """Lets a worker mark a task as revoked. Only a worker has the task's signals, and is sure to have the result backend."""
+    call = Call(
+        REVOKED, {"arguments": arguments, "reason": reason}, queue or name_of(current_app.conf.task_default_queue)
+    )
+    return call.submit(key=key, meta=messages.checksum(arguments))

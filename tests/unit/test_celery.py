@@ -1,0 +1,355 @@
+"""Celery's tasks in a sandbox: what is sent, how it runs, and what the result backend hears. Processes are in tests/integration."""
+
+import math
+import uuid
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+
+import pytest
+import rota
+from celery import Celery, chain, chord, group, signals
+from celery.exceptions import Ignore, Reject, TaskRevokedError, WorkerLostError
+from kombu import Exchange, Queue
+from kombu.common import Broadcast
+from kombu.exceptions import OperationalError
+from rota import Call, Each, Limit, Unreachable, UsageError
+from rota.contrib.celery import adopt, messages
+from rota.sched.client import default
+from rota.testing import Sandbox
+from sqlalchemy import text
+
+
+@pytest.fixture
+def celery():
+    app = Celery(f"shop{uuid.uuid4().hex[:6]}", backend="cache+memory://", broker="amqp://nobody@127.0.0.1:1/")
+    app.conf.broker_transport = "rota.contrib.celery:Transport"
+    app.conf.broker_transport_options = {"apply_schedules": False}
+    app.calls = []
+
+    @app.task(name="shop.add", shared=False)
+    def add(x, y):
+        return x + y
+
+    @app.task(name="shop.note", shared=False)
+    def note(*args, **kwargs):
+        app.calls.append((args, kwargs))
+
+    app.add, app.note = add, note
+    with app:
+        yield app
+
+
+@pytest.fixture
+def start(celery):
+    """Opens a sandbox, after the test has defined its tasks."""
+    opened = []
+
+    def open_():
+        opened.append(Sandbox(adopt(celery)).__enter__())
+        return opened[0]
+
+    yield open_
+    for sandbox in opened:
+        sandbox.__exit__(None, None, None)
+
+
+@pytest.fixture
+def heard():
+    """Connects a receiver to a signal, and returns the list of its calls."""
+    connected = []
+
+    def connect(signal):
+        calls = []
+        connected.append((signal, signal.connect(lambda **named: calls.append(named), weak=False)))
+        return calls
+
+    yield connect
+    for signal, receiver in connected:
+        signal.disconnect(receiver)
+
+
+def outcomes(runs, handler=None):
+    return [
+        run.outcome for run in runs if run.handler == handler or (not handler and not run.handler.startswith("celery-"))
+    ]
+
+
+# Sending
+
+
+def test_a_task_is_a_job_with_its_name_its_arguments_and_its_id_as_key(celery, start):
+    box = start()
+    result = celery.add.delay(2, y=3)
+    job = box.client.get(result.id).job
+    assert (job["handler"], job["queue"], job["args"]["x"], job["args"]["y"]) == ("shop-add", "celery", 2, 3)
+    (run,) = box.run_due()
+    assert (run.result, result.get(), result.state) == (5, 5, "SUCCESS")
+
+
+VALUES = [
+    {"b": 1, "a": [{"z": 1, "y": 2}, {"z": 3, "y": 4}], "long name": None},
+    [{"a": 1, "b": 2}, {"b": 1, "a": 2}],
+    [1e22, -0.0, 1.0, 1e-7, 10**30, math.inf],
+    "Łódź \x00 \ud800 '\\\"",
+    [datetime(2027, 1, 1, tzinfo=UTC), Decimal("1.10"), uuid.UUID(int=7), b"\xff"],
+    {"_celery": 1},
+]
+
+
+@pytest.mark.parametrize("options", [{}, {"compression": "zlib"}, {"serializer": "pickle"}], ids=str)
+@pytest.mark.parametrize("value", VALUES, ids=range(len(VALUES)))
+def test_arguments_arrive_exactly(celery, start, value, options):
+    celery.conf.accept_content = ["json", "pickle"]
+    box = start()
+    named = {"z": value, "ctx": 1, "a": 2}
+    celery.note.apply_async([value], named, **options)
+    assert outcomes(box.run_due()) == ["succeeded"]
+    assert repr(celery.calls) == repr([((value,), named)])
+
+
+def test_a_pickle_is_read_only_if_the_app_accepts_it_and_the_transport_has_written_it(celery, start):
+    box = start()
+    refused = celery.note.apply_async([1], serializer="pickle")
+    arguments = box.client.get(refused.id).job["args"]
+    assert "add it to accept_content" in str(box.run_due()[0].error)
+    assert refused.state == "FAILURE"
+    celery.conf.accept_content = ["pickle"]
+    linked = {"_celery": {"embed": {"callbacks": [{"task": "shop.add", "args": [1]}]}}}
+    for forged in (arguments, linked, {"_celery": {"headers": {"id": refused.id}}}):
+        Call("shop-note", forged, "celery").submit()
+        assert "was not written by Celery's transport" in str(box.run_due()[0].error)
+    Call("shop-note", {"plain": 1}, "celery").submit()
+    box.run_due()
+    assert celery.calls == [((), {"plain": 1})]
+
+
+def test_routes_and_exchanges_choose_the_queue(celery, start):
+    topics = Exchange("topics", "topic")
+    celery.conf.task_queues = [Queue("celery"), Queue("mail.eu", topics, "mail.#"), Broadcast("all")]
+    celery.conf.task_routes = {"shop.add": {"queue": "sums"}}
+    box = start()
+    sent = [celery.add.delay(1, 2), celery.note.apply_async(exchange=topics, routing_key="mail.paris")]
+    assert [box.client.get(each.id).job["queue"] for each in sent] == ["sums", "mail-eu"]
+    assert adopt(celery).handlers["shop-add"].queue == "sums"
+    with pytest.raises(UsageError, match="no queue is bound to exchange 'topics' with the key 'sms'"):
+        celery.note.apply_async(exchange=topics, routing_key="sms")
+    with pytest.raises(UsageError, match="is a broadcast"):
+        celery.note.apply_async(queue="all")
+
+
+def test_a_delay_can_last_for_months(celery, start):
+    box = start()
+    celery.note.apply_async(eta=box.now + timedelta(days=100))
+    assert (outcomes(box.advance("99d")), outcomes(box.advance("2d"))) == ([], ["succeeded"])
+
+
+def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(celery, start, monkeypatch):
+    box, submit, failures = start(), default.submit, [Unreachable("the answer is lost")]
+
+    def lose_answer(*args):
+        ref = submit(*args)
+        if failures:
+            raise failures.pop()
+        return ref
+
+    monkeypatch.setattr(default, "submit", lose_answer)
+    for runs in (3, 1):
+        for _ in range(runs):
+            celery.note.apply_async(task_id="same")
+        assert outcomes(box.run_due()) == ["succeeded"] * runs
+    failures.append(Unreachable("the store is away"))
+    with pytest.raises(OperationalError, match="the store is away"):
+        celery.note.apply_async(retry=False)
+
+
+def test_what_rota_cannot_do_raises_an_error_that_names_it(celery, start):
+    start()
+    for call, text_ in (
+        (celery.control.inspect().active, "such as active: use `rota runs --state running`"),
+        (celery.control.purge, "does not purge queues"),
+        (lambda: celery.control.revoke_by_stamped_headers({"a": 1}), "except revoke by id"),
+        (lambda: celery.connection().SimpleQueue("own").put("text"), "takes only tasks"),
+    ):
+        with pytest.raises(UsageError, match=text_):
+            call()
+    with pytest.raises(UsageError, match="rpc://"):
+        adopt(Celery("other", backend="rpc://", set_as_current=False))
+
+
+@pytest.mark.parametrize("name", ["a" * 101, "zażółć", "a b", "a:b"])
+def test_an_odd_name_becomes_a_valid_one_of_its_own(name):
+    assert rota.App(messages.name_of(name)).name != messages.name_of(name + "!")
+
+
+# Retries and failures
+
+
+def test_retries_are_attempts_of_one_run_and_other_errors_get_none(celery, start):
+    @celery.task(bind=True, shared=False, autoretry_for=[KeyError], max_retries=3, default_retry_delay=60)
+    def flaky(self, errors):
+        celery.calls.append((self.request.id, self.request.retries, rota.current_run().idempotency_key))
+        raise {"key": KeyError, "value": ValueError}[errors[self.request.retries]]("planned")
+
+    box = start()
+    result = flaky.delay(["key", "key", "value"])
+    assert (outcomes(box.advance(50)), result.state) == (["retry"], "RETRY")
+    assert outcomes(box.advance("5m")) == ["retry", "dead"]
+    assert celery.calls == [(result.id, n, celery.calls[0][2]) for n in range(3)]
+    assert repr(result.result) == "ValueError('planned')"
+    assert box.client.get(result.id).dead[0]["errors"][-1]["type"] == "ValueError"
+    box.client.redrive(result.id, set_arg={"errors": ["key"] * 4})
+    assert outcomes(box.advance("10m")) == ["retry"] * 3 + ["dead"]
+
+
+def test_a_retry_with_other_arguments_is_a_new_job_that_revoke_finds(celery, start):
+    @celery.task(bind=True, shared=False)
+    def count(self, n):
+        celery.calls.append((n, self.request.retries))
+        raise self.retry(args=[n + 1], countdown=0 if n == 0 else 3600)
+
+    box = start()
+    result = count.delay(0)
+    assert outcomes(box.advance("1m")) == ["succeeded"] * 2
+    result.revoke()
+    assert (outcomes(box.advance("2h")), result.state, celery.calls) == ([], "REVOKED", [(0, 0), (1, 1)])
+
+
+def test_a_failure_is_reported_once_even_if_it_is_an_error_of_rota(celery, start, heard):
+    failures = heard(signals.task_failure)
+
+    @celery.task(shared=False)
+    def fails():
+        raise Unreachable("another store is away")
+
+    box = start()
+    result = fails.apply_async(link_error=celery.note.si("errback"))
+    box.advance("1h")
+    assert (result.state, len(failures), celery.calls) == ("FAILURE", 1, [(("errback",), {})])
+
+
+@pytest.mark.parametrize(("late", "ended", "state"), [(False, "dead", "FAILURE"), (True, "succeeded", "SUCCESS")])
+def test_only_a_task_with_acks_late_is_repeated_after_its_worker_has_died(celery, start, late, ended, state):
+    @celery.task(shared=False, acks_late=late, ignore_result=not late, store_errors_even_if_ignored=True)
+    def pay():
+        celery.calls.append("paid")
+
+    box = start()
+    result = pay.delay()
+    box.kill_worker()
+    assert outcomes(box.advance("5m")) == ["lost", ended]
+    assert (celery.AsyncResult(result.id).state, len(celery.calls)) == (state, 1 + late)
+    if not late:
+        assert isinstance(celery.AsyncResult(result.id).result, WorkerLostError)
+        box.client.redrive(result.id)
+        assert outcomes(box.run_due()) == ["succeeded"]
+
+
+def test_ignore_and_reject(celery, start):
+    @celery.task(bind=True, shared=False, acks_late=True)
+    def signal(self, how):
+        self.update_state(state="PROGRESS", meta={"done": 1})
+        celery.calls.append(how)
+        raise Ignore if how == "ignore" else Reject("not now", requeue=celery.calls.count(how) < 2)
+
+    box = start()
+    ignored, rejected = signal.delay("ignore"), signal.delay("reject")
+    assert outcomes(box.advance("1m")) == ["succeeded", "snooze", "dead"]
+    assert (ignored.state, ignored.info, rejected.state) == ("PROGRESS", {"done": 1}, "FAILURE")
+
+
+# Ends without a run
+
+
+def test_expiry_revoke_and_cancel_reach_the_backend_and_the_signal(celery, start, heard):
+    revoked, box = heard(signals.task_revoked), start()
+    box.client.apply(adopt(celery))
+    expired = celery.note.apply_async(expires=datetime.now(UTC) - timedelta(seconds=1))
+    waiting, cancelled, done = (celery.note.apply_async(countdown=seconds) for seconds in (600, 0.001, 0))
+    waiting.revoke()
+    celery.control.revoke(["not yet sent"])
+    early = celery.note.apply_async(task_id="not yet sent")
+    box.client.pause(cancelled.id)
+    box.advance("1m")
+    done.revoke()
+    box.client.cancel(cancelled.id)
+    box.advance("20m")
+    assert [each.state for each in (expired, waiting, cancelled, early, done)] == ["REVOKED"] * 4 + ["SUCCESS"]
+    told = sorted((call["request"].id, call["expired"]) for call in revoked)
+    assert told == sorted((each.id, each is expired) for each in (expired, waiting, cancelled, early))
+    assert len(celery.calls) == 1
+    with pytest.raises(TaskRevokedError):
+        waiting.get()
+
+
+# Canvas
+
+
+def test_chains_groups_chords_and_replacements(celery, start):
+    @celery.task(shared=False)
+    def total(numbers):
+        celery.calls.append(numbers)
+        return sum(numbers)
+
+    @celery.task(bind=True, shared=False)
+    def twice(self, n):
+        return self.replace(celery.add.s(n, n))
+
+    box, add = start(), celery.add
+    results = [
+        chain(add.s(1, 2), add.s(3), twice.s(), add.s(1))(),
+        group(add.s(n, n) for n in range(3))(),
+        chord([add.s(n, 1) for n in range(3)])(total.s()),
+    ]
+    box.advance("1m")
+    assert [each.get(timeout=1) for each in results] == [13, [0, 2, 4], 6]
+    assert celery.calls == [[1, 2, 3]]
+
+
+def test_a_repeated_task_sends_the_next_step_of_its_chain_once(celery, start):
+    celery.conf.task_acks_late = True
+    box = start()
+    chain(celery.add.s(1, 2), celery.note.s())()
+    box.kill_worker()
+    box.advance("5m")
+    assert celery.calls == [((3,), {})]
+
+
+# What Rota adds
+
+
+def test_a_write_commits_before_the_result_and_with_the_next_step(celery, start):
+    @celery.task(shared=False)
+    def charge(order, *, fail=False):
+        rota.current_run().write("insert into charge values (:order)", {"order": order})
+        if fail:
+            raise ValueError(order)
+        return order
+
+    box = start()
+    with box.transaction() as connection:
+        connection.execute(text("create table charge (id int primary key)"))
+    errback = celery.note.si("errback")
+    results = []
+    for order, fail in ((1, False), (1, False), (2, True)):
+        results.append(charge.apply_async([order], {"fail": fail}, link=celery.note.s(), link_error=errback))
+        box.advance("1m")
+    with box.transaction() as connection:
+        assert connection.execute(text("select id from charge")).all() == [(1,)]
+    assert [each.state for each in results] == ["SUCCESS", "FAILURE", "FAILURE"]
+    assert [args for args, _ in celery.calls] == [(1,), ("errback",), ("errback",)]
+
+
+def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(celery, start):
+    @celery.task(shared=False, name="sync", rota_limit=Limit("shops", key="shop", each=Each(rate="1/m")))
+    def sync(shop): ...
+
+    @celery.task(shared=False, name="slow", rate_limit="1/m")
+    def slow(): ...
+
+    box = start()
+    for shop in "aab":
+        sync.delay(shop)
+        slow.delay()
+    assert len(outcomes(box.advance(30), "sync")) == 2
+    runs = box.advance("5m")
+    assert [len(outcomes(runs, name)) for name in ("sync", "slow")] == [1, 2]
