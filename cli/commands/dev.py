@@ -34,6 +34,7 @@ from rota.sched.base.durations import count_text
 from rota.sched.base.errors import Refused, RotaError, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.base.masks import mask
+from rota.sched.client import default
 from rota.sched.client.client import AsyncClient
 from rota.sched.member.lifecycle import end_at_once, stop_on_signals
 from rota.sched.member.settings import Settings
@@ -162,6 +163,7 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
     from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
     from rota.workers.service import Worker  # noqa: PLC0415
 
+    default.use_store(settings.store)
     store = open_store(settings.store)
     store.migrate()
     with closing(store), alone(store):

@@ -56,7 +56,7 @@ def adopt(celery: Any) -> App:
     app.queues = {name_of(name) for name in celery.amqp.queues}
     app.defaults = _defaults(celery)
     tasks: dict[str, Any] = {}
-    for name, task in sorted(celery.tasks.items()):
+    for name, task in sorted(celery.tasks.items(), key=lambda item: (item[0].startswith("celery."), item[0])):
         if (other := tasks.setdefault(name_of(name), task)) is not task:
             raise UsageError(f"the tasks {other.name} and {name} would both be the handler {name_of(name)}: rename one")
         _add_task(app, celery, task)
