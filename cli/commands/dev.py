@@ -308,7 +308,7 @@ def _line(row: Row) -> str:
     error = (row["errors"] or [{"interruption": True}])[-1]
     waits = "waits" if error.get("interruption") else "failed, and will be retried"
     outcome = row.get("outcome") or ("dead" if "died_at" in row else waits)
-    args = ", ".join(f"{name}={value!r:.40}" for name, value in row["args"].items())
+    args = ", ".join(f"{name}={value!r:.40}" for name, value in output.own_first(row["args"]).items())
     why = row.get("reason") or (f"{error.get('type')}: {error.get('message')}" if outcome.startswith("failed") else "")
     why = str(why).partition("\n")[0]
     return f"{_time(row)[11:19]}  {row['handler']}({args})  {outcome}{f': {why}' if why else ''}"

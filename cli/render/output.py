@@ -191,7 +191,12 @@ def cut(text: str, most: int) -> str:
 
 def brief(value: object, most: int = 200) -> str:
     """The beginning of a JSON value."""
-    return cut(json.dumps(value, ensure_ascii=False), most)
+    return cut(json.dumps(own_first(value), ensure_ascii=False), most)
+
+
+def own_first(value: Any) -> Any:
+    """Moves the members of an object to its end whose names begin with an underscore. Adapters add such arguments."""
+    return dict(sorted(value.items(), key=lambda item: str(item[0]).startswith("_"))) if type(value) is dict else value
 
 
 def run_id(job_id: str, scheduled_for: str) -> str:

@@ -151,7 +151,7 @@ def lasted(run: Row, now: str) -> str:
 
 def as_json(value: Any) -> str:
     """A JSON value on several lines. Of a large one, only the beginning."""
-    text = json.dumps(value, ensure_ascii=False, indent=2)
+    text = json.dumps(output.own_first(value), ensure_ascii=False, indent=2)
     return text if len(text) <= LARGE else f"{text[:LARGE]}…\n`rota show --json` prints the rest."
 
 

@@ -43,6 +43,7 @@ nav:
           - docs/guides/reading.md
           - docs/guides/history.md
           - docs/guides/replication.md
+          - docs/guides/celery.md
           - docs/guides/coming-from.md
           - docs/guides/crontab.md
           - docs/guides/upgrading.md
