@@ -149,7 +149,7 @@ def command(
         run.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
         run.__annotations__ = {each.name: each.annotation for each in parameters}  # Typer 0.29.5 prefers these
         epilog = "Examples:\n\n\b\n" + "\n".join(f"  {line}" for line in examples)
-        group.command(function.__name__.rstrip("_"), epilog=epilog)(run)
+        group.command(function.__name__.rstrip("_").replace("_", "-"), epilog=epilog)(run)
         return function
 
     return add

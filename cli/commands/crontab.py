@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from rota.sched.client.client import Client
     from rota.sched.model.names import HandlerRow
 
+IMPORT = add_group("import", "Import schedules from other programs.")
+
 
 @command(
     "crontab -l | rota import crontab - --tz Europe/Paris --dry-run",
@@ -39,7 +41,7 @@ if TYPE_CHECKING:
         "dry_run": flag("--dry-run", "Change nothing, and print the result for each line."),
         **STORE,
     },
-    group=add_group("import", "Import schedules from other programs."),
+    group=IMPORT,
 )
 def crontab(
     file: Annotated[str, typer.Argument(metavar="FILE", help="The crontab. - is stdin.")],

@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 import sys
 import traceback
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.apps.app import App
 from rota.sched.apps.several_apps import together
@@ -39,31 +39,49 @@ def _load(reference: str) -> App:
 
 def find_app(reference: str) -> App:
     """Like `load_app` for one app, but imports only the module that the reference names."""
-    module_name, mark, attribute = reference.partition(":")
-    if not (module_name and mark and attribute) or module_name.startswith("."):
-        raise UsageError(
-            f"app {quoted(reference)}: write MODULE:ATTRIBUTE, for example billing:app (--app or ROTA_APP)"
-        )
+    module_name, attribute = _split(reference)
     module = _import(module_name, reference)
     app = getattr(module, attribute, None)
     if isinstance(app, App):
         return app
-    if adapter := next((ADAPTERS[name] for kind in type(app).__mro__ if (name := kind.__module__) in ADAPTERS), None):
-        return _adopted(reference, adapter, app)
+    if adapter := _adapter(app):
+        adopted: App = _call(reference, adapter, "adopt", app)
+        return adopted
     found = f"has a {type(app).__name__} there" if hasattr(module, attribute) else "has no such attribute"
     apps = [name for name, value in vars(module).items() if isinstance(value, App)]
     remedy = f"did you mean {module_name}:{apps[0]}?" if apps else f"put {attribute} = App({module_name!r}) there"
     raise UsageError(f"app {quoted(reference)}: module {module_name} {found}, not a rota.App: {remedy}")
 
 
-def _adopted(reference: str, adapter: str, foreign: object) -> App:
+def call_adapter(reference: str, module: str, function: str) -> Any:
+    """Gives another framework's app to a function in a module of its adapter, without adopting it. Raises UsageError."""
+    module_name, attribute = _split(reference)
+    foreign = getattr(_import(module_name, reference), attribute, None)
+    if not (adapter := _adapter(foreign)):
+        raise UsageError(f"app {quoted(reference)} is no app of Celery: name one, such as proj.celery:app")
+    return _call(reference, f"{adapter}.{module}", function, foreign)
+
+
+def _split(reference: str) -> tuple[str, str]:
+    module_name, mark, attribute = reference.partition(":")
+    if not (module_name and mark and attribute) or module_name.startswith("."):
+        raise UsageError(
+            f"app {quoted(reference)}: write MODULE:ATTRIBUTE, for example billing:app (--app or ROTA_APP)"
+        )
+    return module_name, attribute
+
+
+def _adapter(app: object) -> str | None:
+    return next((ADAPTERS[name] for kind in type(app).__mro__ if (name := kind.__module__) in ADAPTERS), None)
+
+
+def _call(reference: str, module: str, function: str, foreign: object) -> Any:
     try:
-        app: App = importlib.import_module(adapter).adopt(foreign)
+        return getattr(importlib.import_module(module), function)(foreign)
     except UsageError:
         raise
     except Exception as error:
         raise _failed(reference, "importing the modules of its tasks", error) from error
-    return app
 
 
 def _import(name: str, reference: str) -> ModuleType:

@@ -44,6 +44,7 @@ nav:
           - docs/guides/history.md
           - docs/guides/replication.md
           - docs/guides/celery.md
+          - docs/guides/celery-schedules.md
           - docs/guides/coming-from.md
           - docs/guides/crontab.md
           - docs/guides/upgrading.md

@@ -6,15 +6,16 @@ import asyncio
 import time
 from contextlib import closing
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 from rota.cli import common
 from rota.cli.common import command
 from rota.cli.options import BROKER, STORE, flag
 from rota.cli.render import output
+from rota.sched.apps.load_app import call_adapter
 from rota.sched.base.durations import count_text, duration_text
-from rota.sched.base.errors import RotaError
+from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import NAME
 from rota.sched.base.version import __version__
 from rota.sched.member.heartbeat import clock_offset
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     "rota doctor --json | jq 'select(.state != \"ok\")'",
     "rota doctor --fix-fence     # after the store was restored from a backup, with all members stopped",
     "rota doctor --take-broker   # after the database was dropped and created again",
+    "rota doctor proj.celery:app # what will differ when Rota runs this Celery app",
     options={
         **STORE,
         **BROKER,
@@ -44,13 +46,30 @@ if TYPE_CHECKING:
         "take_broker": flag("--take-broker", "Take over the vhost from a store that no longer exists."),
     },
 )
-def doctor(*, fix_fence: bool, take_broker: bool, **links: Any) -> None:
+def doctor(
+    app: Annotated[
+        str | None, typer.Argument(metavar="[APP]", help="A Celery app to check instead, as MODULE:ATTRIBUTE.")
+    ] = None,
+    *,
+    fix_fence: bool,
+    take_broker: bool,
+    **links: Any,
+) -> None:
     """Check the store, the broker and all members.
 
     If a check fails, this prints what to do, and exits with code 1. It changes nothing unless you give --fix-fence or
     --take-broker. But like every member, it declares missing exchanges and queues.
+
+    With a Celery app, it needs no server. It lists the settings, tasks and schedules that Rota refuses or treats differently.
     """
-    checks = examine(common.settings("store", **links), fix_fence=fix_fence, take_broker=take_broker)
+    if app is None:
+        checks = examine(common.settings("store", **links), fix_fence=fix_fence, take_broker=take_broker)
+    elif fix_fence or take_broker:
+        raise UsageError(
+            "--fix-fence and --take-broker repair servers, which the check of an app does not use: leave out the app"
+        )
+    else:
+        checks = call_adapter(app, "checkup", "examine")
     for check in checks:
         remedy = [f"{'':8} -> {check.remedy}"] if check.remedy else []
         output.report(check.to_json(), f"{check.state:8} {check.name}: {check.text}", *remedy)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery.app.task import Context as Request
 from celery.utils.time import rate
-from rota.contrib.celery import ends, lifecycle, messages, running
+from rota.contrib.celery import beat, ends, lifecycle, messages, running
 from rota.contrib.celery.messages import name_of
 from rota.contrib.celery.sending import REVOKED
 from rota.sched.apps.app import App
@@ -61,6 +61,7 @@ def adopt(celery: Any) -> App:
             raise UsageError(f"the tasks {other.name} and {name} would both be the handler {name_of(name)}: rename one")
         _add_task(app, celery, task)
     _add_reports(app, celery, tasks)
+    beat.declare(app, celery)
 
     @app.around_worker
     def signals() -> Iterator[None]:

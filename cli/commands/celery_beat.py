@@ -1,0 +1,93 @@
+"""`rota import celery-beat` turns the periodic tasks of django-celery-beat into named schedules."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rota.cli import common
+from rota.cli.commands.crontab import IMPORT
+from rota.cli.common import command
+from rota.cli.options import STORE, flag
+from rota.cli.render import output
+from rota.sched.apps.load_app import call_adapter
+from rota.sched.base.durations import duration_text, rfc3339
+from rota.sched.base.errors import Conflict, Refused, UsageError
+from rota.sched.model.declared_schedules import stored_schedule
+from rota.sched.model.request import new_job
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.client.client import Client
+    from rota.sched.timing.schedule import Schedule
+
+
+@command(
+    "rota import celery-beat proj.celery:app --dry-run",
+    options={"dry_run": flag("--dry-run", "Change nothing, and print the result for each periodic task."), **STORE},
+    group=IMPORT,
+)
+def celery_beat(
+    app: Annotated[str, typer.Argument(metavar="APP", help="The Celery app, as MODULE:ATTRIBUTE.")],
+    store: str | None,
+    *,
+    dry_run: bool,
+) -> None:
+    """Create a schedule for each periodic task of django-celery-beat.
+
+    Stop beat first, or both will send the tasks. Rota skips those that are disabled, have ended, or come from beat_schedule.
+
+    Rota rejects those that it cannot import, prints the reasons, and exits with code 1. You can import again: only new ones
+    are added.
+    """
+    tasks, rejected = call_adapter(app, "periodic_tasks", "read"), False
+    with nullcontext() if dry_run else common.client(store) as client:
+        stored = {row["name"]: row for row in client.schedules()} if client else {}
+        for each in tasks:
+            row = {"periodic_task": each.source, "name": each.name, **_import(client, each, stored.get(each.name))}
+            if "error" in row:
+                output.report(row, f"rejected: {row['error']}", write=output.complain)
+            elif "note" in row:
+                output.report(row, f"{each.source}: skipped: {row['note']}")
+            else:
+                output.report(
+                    row, f"{each.source}: {row['done']} as {each.name}: {_times(each.when)}, {row['handler']}"
+                )
+            rejected |= "error" in row
+    if not tasks:
+        output.complain("django-celery-beat has no periodic task")
+    raise typer.Exit(rejected)
+
+
+def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Submits a schedule, if there is a client. Returns what `--json` reports."""
+    where, cancel = f"the periodic task {found.source!r}", f"`rota cancel {found.name}`"
+    if found.error:
+        return {"error": found.error}
+    if found.note:
+        left = f"{where}: {found.note}, but Rota has a schedule of its name: to end that, too, {cancel}"
+        return {"error": left} if stored and not found.declared else {"note": found.note}
+    (call, timeout), when = found.tick, found.when
+    # Each run by beat has moved the start of an interval since the last import.
+    if stored and when.every and not when.max_runs and (before := stored_schedule(stored["schedule"])):
+        when = replace(when, start=before.start)
+    row = {"done": "would be imported", "job_id": None, "handler": call.handler, "schedule": when.to_json()}
+    try:
+        if client is None:
+            new_job(call, when, name=found.name, timeout=timeout)
+            return row
+        ref = client.submit(call, when, name=found.name, timeout=timeout)
+    except Conflict:
+        return {"error": f"{where}: Rota has another schedule of its name: to replace that, {cancel} and import again"}
+    except (Refused, UsageError) as error:
+        return {"error": f"{where}: {error}"}
+    return row | {"done": "there already" if ref.duplicate else "imported", "job_id": ref.id}
+
+
+def _times(when: Schedule) -> str:
+    if when.max_runs and when.start:
+        return f"once at {rfc3339(when.start)}"
+    return f"every {duration_text(when.every)}" if when.every else f"{when.cron} {when.tz}"

@@ -1,0 +1,212 @@
+"""Turns the entries of Celery's beat into schedules with the same times, and refuses those that have no equal."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from datetime import UTC, timedelta
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from celery import schedules
+from celery.app.backends import by_url
+from celery.beat import BeatLazyFunc
+from kombu import Connection
+from kombu.utils import json as kombu_json
+from rota.contrib.celery import lifecycle, messages, sending
+from rota.contrib.celery.messages import ENVELOPE, name_of
+from rota.contrib.celery.transport import Transport
+from rota.sched.base.errors import UsageError
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.job import Call
+from rota.sched.timing.schedule import Schedule, cron, every
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rota.sched.apps.app import App
+
+CLEANUP = "celery.backend_cleanup"
+_KEYS = {"task", "schedule", "args", "kwargs", "options", "relative", "description"}
+_ROUTE = ("queue", "exchange", "routing_key", "priority")
+_OPTIONS = {*_ROUTE, "expires", "expire_seconds", "time_limit", "soft_time_limit", "headers", "ignore_result", "shadow"}
+_OF_THE_WIRE = {"serializer", "compression", "delivery_mode", "retry", "retry_policy"}
+"""The options that only say how a message travels."""
+_WEEKS = [set(range(first, min(first + 7, 32))) for first in range(1, 32, 7)]
+
+
+class Tick(NamedTuple):
+    """What a schedule submits."""
+
+    call: Call
+    timeout: float | None
+
+
+def declare(app: App, celery: Any) -> None:
+    """Declares a schedule for each entry. Raises UsageError for the first that has no equal."""
+    for name, entry in entries(celery).items():
+        declare_entry(app, celery, name, entry)
+
+
+def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) -> str:
+    """Returns the name of the schedule."""
+    own = name_of(f"{app.name}-backend-cleanup" if name == CLEANUP else name)  # names are unique among all apps
+    with naming(f"the entry {name!r} of beat_schedule"):
+        if unknown := entry.keys() - _KEYS:
+            raise UsageError(f"Rota has no equal of its key {min(unknown)!r}: leave that out")
+        when, tick = times_of(celery, entry["schedule"], relative=bool(entry.get("relative"))), tick_of(celery, entry)
+        app.schedule(own, tick.call, when, timeout=tick.timeout)
+    return own
+
+
+def entries(celery: Any) -> dict[str, Any]:
+    """The entries that beat would have, once the app is finalized."""
+    found = dict(celery.conf.beat_schedule or {})
+    backend, _ = by_url(celery.backend_cls or celery.conf.result_backend, celery.loader)  # an instance may connect
+    if celery.conf.result_expires and not backend.supports_autoexpire:
+        cleanup = {"task": CLEANUP, "schedule": schedules.crontab(0, 4), "options": {"expires": 12 * 3600}}
+        found.setdefault(CLEANUP, cleanup)
+    return found
+
+
+@contextmanager
+def naming(what: str) -> Iterator[None]:
+    """Makes each error a UsageError that names the entry. Routers and parsers raise errors of any class."""
+    try:
+        yield
+    except UsageError as error:
+        raise UsageError(f"{what}: {error}") from None
+    except Exception as error:
+        raise UsageError(f"{what} is invalid: {type(error).__name__}: {error}") from error
+
+
+# Times.
+
+
+def times_of(celery: Any, given: Any, *, relative: bool = False) -> Schedule:
+    """The schedule for a number, a timedelta, or one of Celery's schedules."""
+    if isinstance(given, int | float | timedelta):
+        given = schedules.schedule(given, relative)
+    kind = type(given)
+    zoned = (kind.__module__, kind.__name__) == ("django_celery_beat.tzcrontab", "TzAwareCrontab")
+    if not zoned and kind not in {schedules.schedule, schedules.crontab}:
+        raise UsageError(
+            f"Rota has no equal of a schedule of the class {kind.__name__}: use a crontab or an interval, "
+            "and let that task send the work with an eta"
+        )
+    if kind is schedules.schedule:
+        if given.relative:
+            raise UsageError("Rota has no equal of relative=True: use a crontab for times that follow the clock")
+        return every(given.run_every)
+    if not zoned and given.nowfun is not None:  # it may stand for a zone, which an interval does not need
+        raise UsageError("Rota cannot call its nowfun: leave that out, and set the app's timezone")
+    policies: Any = {"dst_gap": "shift"} if len(given.hour) < 24 else {}
+    if (deadline := celery.conf.beat_cron_starting_deadline) is not None:
+        policies |= {"catchup_window": max(deadline, 1), "grace": min(max(deadline, 1), 60)}
+    return cron(expression_of(given), tz=_zone_name(vars(given).get("tz") or celery.timezone), **policies)
+
+
+def _zone_name(zone: Any) -> str:
+    name = "UTC" if zone is UTC else getattr(zone, "key", None) or getattr(zone, "zone", None)
+    if not name:
+        raise UsageError(f"its time zone {zone!r} has no name: set timezone to one such as 'Europe/Paris'")
+    return name
+
+
+def expression_of(crontab: Any) -> str:
+    """Celery needs both day fields to match. Rota does so if one of them begins with `*`."""
+    days, weekdays = crontab.day_of_month, crontab.day_of_week
+    day, weekday = _field(days, 1, 31), _field(weekdays, 0, 6)
+    if not (day.startswith("*") or weekday.startswith("*")):
+        weeks = [n for n, week in enumerate(_WEEKS, 1) if week <= days]
+        if days == {each for n in weeks for each in _WEEKS[n - 1]}:
+            day, weekday = "*", ",".join(f"{each}#{n}" for n in weeks for each in sorted(weekdays))
+        elif 1 in days:
+            day = f"*/32,{day}"  # `*/32` is only the first day
+        elif 0 in weekdays:
+            weekday = f"*/7,{weekday}"
+        else:
+            raise UsageError(
+                f"no cron expression of Rota means both day_of_month {day} and day_of_week {weekday}: "
+                "leave out day_of_week, and let the task return on the other weekdays"
+            )
+    # Without a `*`, Rota runs each time of day once when the clock changes, as Celery does.
+    stars = len(crontab.hour) == 24
+    return f"{_field(crontab.minute, 0, 59, stars=stars)} {_field(crontab.hour, 0, 23, stars=stars)} {day} {_field(crontab.month_of_year, 1, 12)} {weekday}"
+
+
+def _field(values: set[int], low: int, high: int, *, stars: bool = True) -> str:
+    """Writes the values that Celery has parsed, because the two parsers differ."""
+    ordered = sorted(values)
+    if stars and ordered == [*range(low, high + 1)]:
+        return "*"
+    if stars and len(ordered) > 2 and ordered == [*range(low, high + 1, step := ordered[1] - ordered[0])]:
+        return f"*/{step}"
+    firsts, lasts = ([each for each in ordered if each + side not in values] for side in (-1, 1))
+    return ",".join(f"{a}-{b}" if a < b else str(a) for a, b in zip(firsts, lasts, strict=True))
+
+
+# Messages.
+
+
+def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
+    """The call of an entry. It is the same at each start, and its envelope needs no checksum."""
+    name, args, kwargs = entry["task"], list(entry.get("args") or ()), dict(entry.get("kwargs") or {})
+    task = celery.tasks.get(name)
+    options = {option: value for option, value in (entry.get("options") or {}).items() if value is not None}
+    if unknown := options.keys() - _OPTIONS - _OF_THE_WIRE:
+        raise UsageError(
+            f"a schedule cannot have the option {min(unknown)}: schedule a task that sends {name} with that option"
+        )
+    if any(isinstance(each, BeatLazyFunc) for each in [*args, *kwargs.values()]):
+        raise UsageError("Rota stores the arguments once, so it cannot call a BeatLazyFunc: compute that in the task")
+    of_task = {option: getattr(task, option, None) for option in (*_ROUTE, "expires", "serializer")}
+    options = {option: value for option, value in of_task.items() if value is not None} | options
+    route = celery.amqp.router.route(dict(options), name, args, kwargs, task)
+    queue, properties = _destination(celery, route)
+    headers = {**options.get("headers", {}), "celery_beat_task": True}
+    headers |= {option: options[option] for option in ("ignore_result", "shadow") if option in options}
+    if any(limits := [options.get("time_limit"), options.get("soft_time_limit")]):
+        headers["timelimit"] = limits
+    sent = {"headers": headers, "properties": properties, "body": kombu_json.dumps([args, kwargs, {}])}
+    sent |= {"content-type": messages.JSON, "content-encoding": "utf-8"}
+    arguments = messages.pack(sent, () if task is None else sending.parameters(task))
+    read = _read(arguments)
+    if route.get("serializer", "json") != "json" and (read.args, read.kwargs) != (args, kwargs):
+        raise UsageError("Rota stores the arguments of a schedule as JSON, which would change them: use plain values")
+    if (lifetime := options.get("expire_seconds", options.get("expires"))) is not None:
+        if not isinstance(lifetime, int | float):
+            raise UsageError(f"its option expires is {lifetime!r}: give a number of seconds")
+        arguments[ENVELOPE]["lifetime"] = lifetime
+    timeout = (lifecycle.uses_processes(celery) and limits[0]) or None
+    return Tick(Call(name_of(name), arguments, name_of(queue)), timeout)
+
+
+def _read(arguments: Mapping[str, Any]) -> messages.Message:
+    """Reads a tick as a worker will."""
+    if "body" in arguments[ENVELOPE]:
+        raise UsageError(
+            "JSON in a store cannot hold its arguments exactly: look for an argument that is given twice, "
+            "dicts with the same keys in different orders, a NUL, or a huge float"
+        )
+    try:
+        return messages.unpack(arguments, {}, ())
+    except NoRetry:
+        raise UsageError("its headers have a name that only Celery may set, such as id or eta: rename it") from None
+
+
+def _destination(celery: Any, route: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
+    """The queue that a message with this route would reach, and its properties."""
+    queue = route.get("queue") or celery.amqp.default_queue
+    exchange, key = route.get("exchange"), route.get("routing_key")
+    properties = {} if route.get("priority") is None else {"priority": route["priority"]}
+    if not (exchange and key) and getattr(queue.exchange, "type", "direct") == "direct":
+        return queue.name, properties
+    exchange = exchange or queue.exchange
+    exchange, key = (
+        getattr(exchange, "name", exchange),
+        key or queue.routing_key or celery.conf.task_default_routing_key,
+    )
+    with Connection(transport=Transport) as connection:
+        queues = connection.default_channel._queues(exchange, key)  # noqa: SLF001 - the rule for every other message
+    if len(queues) > 1:
+        raise UsageError(f"its route leads to the queues {', '.join(queues)}: write one entry for each queue")
+    return queues[0], properties | {"exchange": exchange, "routing_key": key}

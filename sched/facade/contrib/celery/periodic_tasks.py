@@ -1,0 +1,118 @@
+"""Reads the periodic tasks of django-celery-beat, for `rota import celery-beat`. It changes nothing in their tables."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from kombu.utils import json as kombu_json
+from rota.contrib.celery import beat
+from rota.contrib.celery.adopt import load
+from rota.contrib.celery.checkup import django_has
+from rota.contrib.celery.messages import name_of
+from rota.sched.base.errors import UsageError
+from rota.sched.timing.schedule import Schedule, every
+from rota.sched.timing.ticks import next_tick
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+
+class Found(NamedTuple):
+    """A periodic task. It has a tick and its times, or a note on why it needs no schedule, or an error."""
+
+    source: str
+    name: str
+    tick: beat.Tick | None = None
+    when: Schedule | None = None
+    note: str = ""
+    error: str = ""
+    declared: bool = False
+
+
+def read(celery: Any) -> list[Found]:
+    """Raises UsageError if the project has no such tables."""
+    load(celery)
+    if not django_has("django_celery_beat"):
+        raise UsageError("django_celery_beat is not in INSTALLED_APPS: check the app and DJANGO_SETTINGS_MODULE")
+    from django.apps import apps  # noqa: PLC0415 - optional
+
+    with beat.naming("the table of django-celery-beat"):
+        model = apps.get_model("django_celery_beat", "PeriodicTask")
+        rows = list(model.objects.select_related("interval", "crontab", "solar", "clocked").order_by("name"))
+    return list(convert(celery, rows, datetime.now(UTC)))
+
+
+def convert(celery: Any, rows: Iterable[Any], now: datetime) -> Iterator[Found]:
+    declared = {*beat.entries(celery), beat.CLEANUP}
+    taken = {name_of(name): name for name in declared}
+    for row in rows:
+        found = Found(row.name, name_of(row.name), declared=row.name in declared)
+        try:
+            with beat.naming(f"the periodic task {row.name!r}"):
+                if (other := taken.setdefault(found.name, row.name)) != row.name:
+                    raise UsageError(f"it and {other!r} would both be the schedule {found.name}: rename one")  # noqa: TRY301
+                found = _copy(row, found) if found.declared else _own(celery, row, found, now)
+        except UsageError as error:
+            found = found._replace(error=str(error))
+        yield found
+
+
+def _copy(row: Any, found: Found) -> Found:
+    """Beat has copied this row from the code, but has kept what people have changed in these columns."""
+    if not row.enabled or row.one_off or row.start_time or row.expires:
+        raise UsageError(
+            "the table disables it or limits its time, but the app declares it, so Rota runs it regardless: "
+            "remove it from beat_schedule and import again, or `rota pause` its schedule"
+        )
+    return found._replace(note="the app declares it, and a worker stores it")
+
+
+def _own(celery: Any, row: Any, found: Found, now: datetime) -> Found:
+    end = _aware(row.expires)
+    if not row.enabled:
+        return found._replace(note="it is disabled")
+    if (end and end <= now) or (row.one_off and row.total_run_count):
+        return found._replace(note="it has ended")
+    when = _times(celery, row, now)
+    if end and when.start and end <= when.start:
+        return found._replace(note="it expires before its next run")
+    options = {name: getattr(row, name) or None for name in ("queue", "exchange", "routing_key", "expire_seconds")}
+    headers = {**kombu_json.loads(row.headers or "{}"), "periodic_task_name": row.name}
+    entry = {
+        "task": row.task,
+        "args": kombu_json.loads(row.args or "[]"),
+        "kwargs": kombu_json.loads(row.kwargs or "{}"),
+    }
+    tick = beat.tick_of(celery, entry | {"options": options | {"headers": headers, "priority": row.priority}})
+    # Beat sends nothing at the instant `expires`, but a schedule includes its end.
+    return found._replace(tick=tick, when=replace(when, end=end and end - timedelta(milliseconds=1)))
+
+
+def _times(celery: Any, row: Any, now: datetime) -> Schedule:
+    start, last = _aware(row.start_time), _aware(row.last_run_at or row.date_changed) or now
+    first: datetime | None
+    if row.solar:
+        raise UsageError("Rota has no solar schedules: use a crontab, and let that task send the work with an eta")
+    if row.clocked:
+        first = max(row.schedule.clocked_time, start or row.schedule.clocked_time)
+    else:
+        when = beat.times_of(celery, row.schedule)
+        if when.every is None:
+            when = replace(when, start=start)
+            first = next_tick(when, last, last)
+        else:  # it keeps its rhythm
+            first = last + timedelta(seconds=when.every)
+            first = start if start and (not row.last_run_at or start > first) else first
+            when = replace(when, start=first)
+        if not row.one_off:
+            return when
+    if first is None or first <= now:  # an earlier import may have run it, and the table does not learn that
+        raise UsageError(f"it was to run once, at {first}: send the task yourself if it has not run, and disable it")
+    return every("1d", start=first, max_runs=1)  # unlike a key, its name lasts until it has run
+
+
+def _aware(time: datetime | None) -> datetime | None:
+    """Without USE_TZ, the tables have naive times, which Celery takes for UTC."""
+    return time if time is None or time.tzinfo else time.replace(tzinfo=UTC)

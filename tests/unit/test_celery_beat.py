@@ -1,0 +1,276 @@
+"""Celery's schedules as Rota's, the import of django-celery-beat's, and `rota doctor` for a Celery app."""
+
+import json
+import random
+import re
+import sys
+import uuid
+from contextlib import nullcontext
+from datetime import UTC, datetime, timedelta
+from itertools import takewhile
+from pathlib import Path
+from types import SimpleNamespace
+from zoneinfo import ZoneInfo
+
+import pytest
+from celery import Celery, bootsteps, signals
+from celery.app.defaults import DEFAULTS
+from celery.beat import BeatLazyFunc
+from celery.schedules import crontab, schedule
+from kombu import Exchange, Queue
+from kombu.common import Broadcast
+from rota import UsageError, cron, every
+from rota.cli import common
+from rota.cli.main import app as cli
+from rota.contrib.celery import adopt, beat, checkup, periodic_tasks
+from rota.sched.timing.ticks import next_tick, ticks_after
+from rota.testing import Sandbox
+from typer.testing import CliRunner
+
+
+@pytest.fixture
+def celery(monkeypatch):
+    app = Celery(f"shop{uuid.uuid4().hex[:6]}", backend="cache+memory://", fixups=[])
+    app.conf.broker_transport = "rota.contrib.celery:Transport"
+    app.conf.broker_transport_options = {"apply_schedules": False}
+    app.calls = []
+
+    @app.task(name="shop.note", shared=False, bind=True)
+    def note(self, first=None, **kwargs):
+        app.calls.append((first, kwargs, self.request))
+
+    app.note = note
+    monkeypatch.setitem(sys.modules, "beat_project", SimpleNamespace(app=app))
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    with app:
+        yield app
+
+
+def rota(*words):
+    done = CliRunner().invoke(cli, [*words, "beat_project:app", "--json"], catch_exceptions=False)
+    assert done.output.startswith("{"), done.output
+    return done.exit_code, [json.loads(line) for line in done.output.splitlines()]
+
+
+# Times
+
+
+def any_crontab(dice, **options):
+    def field(low, high, *more):
+        a, b, step = dice.randint(low, high), dice.randint(low, high), dice.randint(2, 9)
+        return dice.choice(["*", "*", a, f"{a}-{b}", f"*/{step}", f"{a}-{b}/{step}", [a, b], f"{a},*/{step}", *more])
+
+    return crontab(
+        field(0, 59), field(0, 23), field(0, 6, "mon-fri"), field(1, 28, "8-14,22-31"), field(1, 12), **options
+    )
+
+
+def test_a_crontab_has_the_ticks_that_celery_computes(celery):
+    dice, forms = random.Random(55), set()
+    for _ in range(400):
+        theirs = any_crontab(dice, app=celery)
+        theirs.tz = ZoneInfo(dice.choice(["UTC", "Asia/Kathmandu", "America/Phoenix"]))
+        try:
+            ours = beat.times_of(celery, theirs)
+        except UsageError as error:
+            forms.add(str(error)[:18])
+            continue
+        forms.update(re.findall(r"#|\*/32,|\*/7,", ours.cron))
+        for _ in range(8):
+            last = datetime(2027, 1, 1, tzinfo=UTC) + timedelta(seconds=dice.randrange(10**8))
+            for _ in range(3):
+                theirs.nowfun = lambda last=last: last
+                expected, last = last + theirs.remaining_estimate(last), next_tick(ours, last, last)
+                assert last == expected, (theirs, ours)
+    assert forms == {"#", "*/32,", "*/7,", "no cron expression"}
+
+
+@pytest.mark.parametrize(
+    ("minute", "day", "expected"),
+    [
+        (30, (3, 28), ["03:30+0200"]),
+        ("*/30", (3, 28), ["03:00+0200", "03:30+0200"]),
+        ("*/30", (10, 31), ["02:00+0200", "02:30+0200"]),
+    ],
+)
+def test_a_time_of_day_runs_once_when_the_clock_changes(celery, minute, day, expected):
+    celery.conf.timezone = "Europe/Paris"
+    ours, start = beat.times_of(celery, crontab(minute, 2)), datetime(2027, *day, tzinfo=celery.timezone)
+    ticks = takewhile(lambda tick: tick < start + timedelta(hours=12), ticks_after(ours, start, start))
+    assert [f"{tick.astimezone(celery.timezone):%H:%M%z}" for tick in ticks] == expected
+
+
+def test_entries_come_from_the_setting_the_signals_and_beat_itself(celery):
+    celery.conf.update(TIME_ZONE="Europe/Paris", result_backend="db+sqlite:////nowhere/results.db")
+    celery.backend_cls = None
+    celery.conf.beat_schedule = {
+        "a.number": {"task": "shop.note", "schedule": 1.5},
+        "night": {"task": "other.project", "schedule": crontab("*/15", "2-4", "mon")},
+    }
+
+    @celery.on_after_finalize.connect
+    def add(sender, **_):
+        sender.add_periodic_task(timedelta(hours=1), celery.note.s(1), name="hourly")
+
+    app = adopt(celery)
+    assert {name: each.when for name, each in app.schedules.items() if "find-cancels" not in name} == {
+        "a-number": every(1.5),
+        "night": cron("0,15,30,45 2-4 * * 1", tz="Europe/Paris", dst_gap="shift"),
+        "hourly": every("1h"),
+        f"{app.name}-backend-cleanup": cron("0 4 * * *", tz="Europe/Paris", dst_gap="shift"),
+    }
+
+
+def test_a_tick_has_the_arguments_route_and_options_of_its_entry_and_stays_the_same(celery):
+    celery.conf.task_queues = [Queue("celery"), Queue("mail.eu", Exchange("post", "topic"), "mail.#"), Queue("slow")]
+    celery.conf.task_routes = {"shop.note": {"queue": "slow"}}
+    value = {"z": datetime(2027, 1, 1, tzinfo=UTC), "a": 1}
+    options = {"exchange": "post", "routing_key": "mail.paris", "headers": {"shop": 7}, "time_limit": 900}
+    celery.conf.beat_schedule = {
+        "full": {"task": "shop.note", "schedule": 60, "args": [value], "kwargs": {"b": 2}, "options": options},
+        "stale": {"task": "shop.note", "schedule": 60, "options": {"expires": -(10**10)}},
+    }
+    app = adopt(celery)
+    assert [app.schedules[name].call.queue for name in ("full", "stale")] == ["mail-eu", "slow"]
+    assert app.schedules["full"].options["timeout"] == 900
+    with Sandbox(app) as box:
+        box.client.apply(app)
+        assert box.client.apply(adopt.__wrapped__(celery)) == []
+        runs = box.advance(90)
+    assert sorted(run.outcome for run in runs if run.handler == "shop-note") == ["cancelled", "succeeded"]
+    ((first, kwargs, request),) = celery.calls
+    assert (list(first.items()), kwargs) == (list(value.items()), {"b": 2})
+    assert (request.headers["shop"], request.timelimit[0]) == (7, 900)
+
+
+@pytest.mark.parametrize(
+    ("entry", "text"),
+    [
+        ({"schedule": type("Lunar", (crontab,), {})()}, "class Lunar"),
+        ({"schedule": schedule(60, relative=True)}, "relative=True"),
+        ({"relative": True}, "relative=True"),
+        ({"schedule": crontab(nowfun=datetime.now)}, "nowfun"),
+        ({"schedule": crontab(day_of_month=13, day_of_week="fri")}, "day_of_month 13 and day_of_week 5"),
+        ({"kwargs": {"now": BeatLazyFunc(datetime.now)}}, "BeatLazyFunc"),
+        ({"args": [{1}]}, "not JSON serializable"),
+        ({"args": [(1, 2)], "options": {"serializer": "pickle"}}, "would change them"),
+        ({"args": ["\x00"]}, "cannot hold its arguments"),
+        ({"options": {"link": {"task": "shop.note"}}}, "option link"),
+        ({"options": {"countdown": 5}}, "option countdown"),
+        ({"options": {"headers": {"id": "mine"}}}, "only Celery may set"),
+        ({"options": {"expires": datetime(2027, 1, 1, tzinfo=UTC)}}, "number of seconds"),
+        ({"enabled": False}, "key 'enabled'"),
+    ],
+    ids=lambda each: each if isinstance(each, str) else "",
+)
+def test_an_entry_without_an_equal_is_refused_by_name(celery, entry, text):
+    celery.conf.beat_schedule = {"odd one": {"task": "shop.note", "schedule": 60, **entry}}
+    with pytest.raises(UsageError, match=f"the entry 'odd one' of beat_schedule.*{text}"):
+        adopt(celery)
+
+
+# django-celery-beat, which cannot be installed beside the newest cron-descriptor. Its rows have these attributes.
+
+
+def periodic(name, times, **columns):
+    unset = "solar clocked start_time expires expire_seconds last_run_at queue exchange routing_key priority args kwargs headers"
+    usual = {"task": "shop.note", "enabled": True, "one_off": False, "total_run_count": 0, "date_changed": None}
+    return SimpleNamespace(**dict.fromkeys(unset.split()) | usual | columns, name=name, schedule=times)
+
+
+def test_periodic_tasks_are_imported_once_with_their_times(celery, monkeypatch):
+    celery.conf.beat_schedule = {name: {"task": "shop.note", "schedule": 10**6} for name in ("copy", "copy-off")}
+    with Sandbox(adopt(celery)) as box:
+        now, hour = box.now, timedelta(hours=1)
+        rows = [
+            periodic(
+                "rhythm",
+                schedule(4 * hour, nowfun=datetime.now),
+                last_run_at=now - 3 * hour,
+                args='["rhythm"]',
+                expires=now + 9 * hour,
+            ),
+            periodic(
+                "clocked", SimpleNamespace(clocked_time=now + 2 * hour), clocked=True, kwargs='{"first": "clocked"}'
+            ),
+            periodic("once", crontab(), one_off=True, start_time=now + 3 * hour, args='["once"]', headers='{"a": 1}'),
+            periodic("off", crontab(), enabled=False),
+            periodic("copy", crontab()),
+            periodic("copy-off", crontab(), enabled=False),
+            periodic("missed", SimpleNamespace(clocked_time=now - hour), clocked=True),
+            periodic("broken", crontab(), args="["),
+        ]
+        monkeypatch.setattr(periodic_tasks, "read", lambda app: list(periodic_tasks.convert(app, rows, now)))
+        monkeypatch.setattr(common, "client", lambda _: nullcontext(box.client))
+
+        def imported(*options):
+            code, found = rota("import", "celery-beat", *options)
+            assert code == 1
+            return [row.get("done") or ("skipped" if "note" in row else "rejected") for row in found]
+
+        others = ["skipped"] * 2 + ["rejected"] * 3
+        assert imported("--dry-run") == ["would be imported"] * 3 + others
+        assert imported() == ["imported"] * 3 + others
+        rows[0].last_run_at = now
+        assert imported() == ["there already"] * 3 + others
+        rows[0].args, rows[2].enabled = "[]", False
+        assert imported()[:3] == ["rejected", "there already", "rejected"]
+        box.advance("90m")
+        assert len(celery.calls) == 1
+        box.advance("2d")
+    assert [first for first, *_ in celery.calls] == ["rhythm", "clocked", "once", "rhythm"]
+    assert {"a": 1, "periodic_task_name": "once"}.items() <= celery.calls[2][2].headers.items()
+
+
+# rota doctor
+
+
+def test_each_setting_of_celery_has_a_class():
+    assert [name for name in DEFAULTS if checkup.class_of(name) is None] == []
+
+
+def test_doctor_knows_the_signals_that_the_adapter_sends():
+    source = "".join(path.read_text() for path in Path(checkup.__file__).parent.glob("*.py"))
+    assert set(re.findall(r"signals\.(\w+)\.send", source)) <= checkup.SENT
+
+
+def troubles(checks):
+    """Other tests of this process may have set up Django, or connected receivers."""
+    return {(row["name"], row["state"]) for row in checks if row["state"] != "ok" and row["name"] != "django"}
+
+
+def test_doctor_finds_nothing_in_a_plain_app(celery):
+    code, checks = rota("doctor")
+    assert (code, {each for each in troubles(checks) if "signal" not in each[0]}) == (0, {("workers", "warning")})
+
+
+@pytest.mark.filterwarnings("ignore::celery.exceptions.CDeprecationWarning")
+def test_doctor_lists_all_differences_of_an_app_that_rota_refuses(celery):
+    settings = {
+        "broker_transport": None,
+        "broker_password": "secret",
+        "worker_pool": "gevent",
+        "worker_prefetch_multiplier": 1,
+        "worker_send_task_events": True,
+        "worker_state_db": "state",
+        "task_compression": "zlib",
+        "beat_scheduler": "django",
+    }
+    options = {"priority": 1, "rate_limit": "1/s", "serializer": "pickle", "time_limit": 5, "Request": "my:Request"}
+    options["acks_on_failure_or_timeout"] = False
+    celery.conf.update(
+        settings, result_backend="rpc://", task_protocol=1, task_queues=[Queue("celery"), Broadcast("all")]
+    )
+    celery.conf.beat_schedule = {name: {"task": "shop.note", "schedule": 5, "relative": True} for name in "ab"}
+    celery.task(name="shop-note", shared=False, acks_late=True, **options)(troubles)
+    celery.steps["worker"].add(type("Mine", (bootsteps.Step,), {"__module__": __name__}))
+    receiver = signals.task_received.connect(lambda **_: None)
+    try:
+        code, checks = rota("doctor")
+    finally:
+        signals.task_received.disconnect(receiver)
+    warnings = {(name, "warning") for name in (*settings, *options, "bootsteps", "signal task_received")}
+    failures = {(name, "failed") for name in ("result_backend", "task_protocol", "queue all", "names", "schedule")}
+    assert (code, (warnings | failures) - troubles(checks)) == (1, set())
+    assert [row["name"] for row in checks].count("schedule") == 2
+    assert "secret" not in str(checks)
