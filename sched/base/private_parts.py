@@ -128,6 +128,8 @@ PARTS = (
          "Celery's own tracer runs each task, so that its signals, hooks, canvas and results stay as they are."),
     Part("celery._state", "_set_task_join_will_block(blocks)", (_CELERY,),
          "As in Celery's pool, a task that waits for another one gets an error instead of a deadlock."),
+    Part("asyncio", "_get_running_loop _set_running_loop", (_CELERY,),
+         "The signals of Celery's worker come outside an event loop, in the thread of the tasks."),
     Part("sentry_sdk.scope:Scope",
          "fork(self) set_isolation_scope(scope) set_current_scope(scope) set_new_propagation_context(self) apply_to_event(self,event,hint)",
          (_WORKER, "sentry_sdk:get_isolation_scope"),

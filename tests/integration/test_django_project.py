@@ -297,6 +297,20 @@ def test_a_worker_runs_tasks_in_all_queues_of_the_backend(till):
     assert till.entries() == ["a"]
 
 
+@pytest.mark.parametrize("program", [(*DJANGO, "rota"), (forks.ROTA,)], ids=["manage.py", "rota"])
+def test_a_task_of_celery_is_sent_with_the_transaction(store_url, broker_url, tmp_path, program):
+    till = Till(tmp_path, store_url)
+    till.manage("migrate", "--run-syncdb")
+    till.manage("shell", "-c", "from django_till.celery import send; send('view', send)")
+    with closing(Fleet(store_url, broker_url, tmp_path)) as fleet:
+        assert fleet.value("select count(*) from rota.job") == 1
+        fleet.start("scheduler")
+        fleet.program, fleet.env = program, fleet.env | till.env
+        fleet.start("worker", "django_till.celery:app", "--concurrency", "1")
+        fleet.until("both tasks", lambda: fleet.value("select count(*) from rota.history") >= 2)
+    assert till.entries() == ["started", "view kept kept"]
+
+
 # Faults, on servers.
 
 

@@ -1,7 +1,9 @@
 """Celery's tasks in a sandbox: what is sent, how it runs, and what the result backend hears. Processes are in tests/integration."""
 
+import asyncio
 import math
 import uuid
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
@@ -86,6 +88,12 @@ def test_a_task_is_a_job_with_its_name_its_arguments_and_its_id_as_key(celery, s
     assert (run.result, result.get(), result.state) == (5, 5, "SUCCESS")
 
 
+def test_the_first_task_of_a_sender_has_the_names_of_its_arguments(celery):
+    with Sandbox(rota.App("web")) as box:
+        assert not celery.finalized
+        assert box.client.get(celery.add.delay(1, 2).id).job["args"].keys() == {"x", "y", "_celery"}
+
+
 VALUES = [
     {"b": 1, "a": [{"z": 1, "y": 2}, {"z": 3, "y": 4}], "long name": None},
     [{"a": 1, "b": 2}, {"b": 1, "a": 2}],
@@ -105,6 +113,17 @@ def test_arguments_arrive_exactly(celery, start, value, options):
     celery.note.apply_async([value], named, **options)
     assert outcomes(box.run_due()) == ["succeeded"]
     assert repr(celery.calls) == repr([((value,), named)])
+
+
+@pytest.mark.parametrize("options", [{}, {"compression": "zlib"}, {"serializer": "pickle"}], ids=str)
+def test_messages_of_protocol_1_run(celery, start, options):
+    celery.conf.update(task_protocol=1, accept_content=["json", "pickle"])
+    box = start()
+    parts = [celery.add.s(n, y=1).set(countdown=60 - n, **options) for n in range(2)]
+    result = chord(parts)(celery.note.s(last=True))
+    assert outcomes(box.advance(30)) == []
+    box.advance("5m")
+    assert (result.state, celery.calls) == ("SUCCESS", [(([1, 2],), {"last": True})])
 
 
 def test_a_pickle_is_read_only_if_the_app_accepts_it_and_the_transport_has_written_it(celery, start):
@@ -135,6 +154,14 @@ def test_routes_and_exchanges_choose_the_queue(celery, start):
         celery.note.apply_async(exchange=topics, routing_key="sms")
     with pytest.raises(UsageError, match="is a broadcast"):
         celery.note.apply_async(queue="all")
+
+
+def test_a_project_without_a_broker_url_gets_no_warning(celery, start, caplog):
+    celery.conf.broker_url = None
+    box = start()
+    celery.note.delay()
+    assert outcomes(box.run_due()) == ["succeeded"]
+    assert "hostname" not in caplog.text
 
 
 def test_a_delay_can_last_for_months(celery, start):
@@ -168,6 +195,7 @@ def test_what_rota_cannot_do_raises_an_error_that_names_it(celery, start):
         (celery.control.inspect().active, "such as active: use `rota runs --state running`"),
         (celery.control.purge, "does not purge queues"),
         (lambda: celery.control.revoke_by_stamped_headers({"a": 1}), "except revoke by id"),
+        (lambda: celery.control.revoke("id", reply=True), "revoke without reply=True"),
         (lambda: celery.connection().SimpleQueue("own").put("text"), "takes only tasks"),
     ):
         with pytest.raises(UsageError, match=text_):
@@ -244,7 +272,32 @@ def test_only_a_task_with_acks_late_is_repeated_after_its_worker_has_died(celery
         assert outcomes(box.run_due()) == ["succeeded"]
 
 
-def test_ignore_and_reject(celery, start):
+def test_a_task_whose_success_is_stored_does_not_fail_with_its_worker(celery, start, heard):
+    failures, box = heard(signals.task_failure), start()
+    result = celery.add.apply_async([1, 2], link_error=celery.note.si("errback"))
+    box.kill_worker()
+    box.advance("5m")
+    assert (result.state, failures, celery.calls) == ("SUCCESS", [], [])
+
+
+def test_only_a_requeued_task_is_redelivered(celery, start):
+    @celery.task(bind=True, shared=False, acks_late=True)
+    def hesitate(self):
+        celery.calls.append((self.request.retries, self.request.delivery_info["redelivered"]))
+        if not self.request.delivery_info["redelivered"]:
+            raise Reject(requeue=True)
+        if not self.request.retries:
+            raise self.retry(countdown=1)
+
+    box = start()
+    hesitate.delay()
+    box.advance(20)
+    assert celery.calls == [(0, False), (0, True), (1, False), (1, True)]
+
+
+def test_ignore_and_reject(celery, start, heard):
+    failures = heard(signals.task_failure)
+
     @celery.task(bind=True, shared=False, acks_late=True)
     def signal(self, how):
         self.update_state(state="PROGRESS", meta={"done": 1})
@@ -255,6 +308,7 @@ def test_ignore_and_reject(celery, start):
     ignored, rejected = signal.delay("ignore"), signal.delay("reject")
     assert outcomes(box.advance("1m")) == ["succeeded", "snooze", "dead"]
     assert (ignored.state, ignored.info, rejected.state) == ("PROGRESS", {"done": 1}, "FAILURE")
+    assert [type(rejected.result), *(type(call["exception"]) for call in failures)] == [Reject, Reject]
 
 
 # Ends without a run
@@ -279,6 +333,24 @@ def test_expiry_revoke_and_cancel_reach_the_backend_and_the_signal(celery, start
     assert len(celery.calls) == 1
     with pytest.raises(TaskRevokedError):
         waiting.get()
+
+
+# The worker
+
+
+def test_the_signals_of_the_worker_are_sent_outside_an_event_loop(celery):
+    """Django's ORM refuses to work in one, too."""
+
+    def receive(signal, **_):
+        celery.calls.append(asyncio.run(asyncio.sleep(0, signal)))
+
+    sent = [signals.worker_init, signals.worker_ready, signals.worker_shutdown]
+    with ExitStack() as stack:
+        for signal in sent:
+            stack.callback(signal.disconnect, signal.connect(receive))
+        with Sandbox(adopt(celery)):
+            pass
+    assert celery.calls == sent
 
 
 # Canvas

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from billiard.einfo import ExceptionInfo
 from celery import signals, states
 from celery.app.trace import task_has_custom
+from celery.backends.base import DisabledBackend
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
 from rota.contrib.celery import sending
 from rota.sched.client import default
@@ -48,6 +49,13 @@ def failed(celery: Any, task: Any, request: Request, dead: DeadRun) -> None:
         error = NotRegistered(request.get("task") or dead.handler)
     elif dead.error_type == "TimeoutError":
         error = TimeLimitExceeded((request.timelimit or [None])[0] or task.time_limit)
+    elif not isinstance(task.backend, DisabledBackend) and task.backend.get_state(request.id) == states.SUCCESS:
+        return  # it was lost after its end. A failure would call its errbacks, and count twice in its chord
+    report(celery, task, request, error)
+
+
+def report(celery: Any, task: Any, request: Request, error: Exception) -> None:
+    """Tells the result backend, the task's hooks and the signal of a failure."""
     try:
         raise error  # noqa: TRY301 - receivers expect a traceback
     except Exception:  # noqa: BLE001

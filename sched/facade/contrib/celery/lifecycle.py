@@ -5,6 +5,8 @@ from __future__ import annotations
 import logging
 import multiprocessing
 import os
+from asyncio import _get_running_loop, _set_running_loop
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +32,11 @@ class Worker:
     pool_cls: str
     concurrency: int | None
 
+    @classmethod
+    def of(cls, celery: Any) -> Worker:
+        pool = "prefork" if uses_processes(celery) else "threads"
+        return cls(celery, default_nodename(None), pool, celery.conf.worker_concurrency)
+
 
 def uses_processes(celery: Any) -> bool:
     pool = celery.conf.worker_pool
@@ -41,26 +48,39 @@ def around_worker(celery: Any, started: Callable[[], None]) -> Iterator[None]:
 
     started: is called in the worker itself.
     """
-    hostname, processes = default_nodename(None), uses_processes(celery)
+    worker = Worker.of(celery)
+    hostname = worker.hostname
     for_tasks = multiprocessing.current_process().name == PROCESS_NAME
-    pool = "prefork" if processes else "threads"
-    worker = Worker(app=celery, hostname=hostname, pool_cls=pool, concurrency=celery.conf.worker_concurrency)
     if (successes := logging.getLogger("celery.app.trace")).level == logging.NOTSET:
         successes.setLevel(logging.WARNING)  # as in a worker of Celery without --loglevel
-    signals.celeryd_init.send(sender=hostname, instance=worker, conf=celery.conf, options={})
-    celery.loader.init_worker()
-    signals.worker_init.send(sender=worker)
-    signals.celeryd_after_setup.send(sender=hostname, instance=worker, conf=celery.conf)
-    setup_worker_optimizations(celery, hostname)
-    if for_tasks:
-        _set_task_join_will_block(True)
-        celery.loader.init_worker_process()
-        signals.worker_process_init.send(sender=None)
+    with _outside_loop():
+        signals.celeryd_init.send(sender=hostname, instance=worker, conf=celery.conf, options={})
+        celery.loader.init_worker()
+        signals.worker_init.send(sender=worker)
+        signals.celeryd_after_setup.send(sender=hostname, instance=worker, conf=celery.conf)
+        setup_worker_optimizations(celery, hostname)
+        if for_tasks:
+            _set_task_join_will_block(True)
+            celery.loader.init_worker_process()
+            signals.worker_process_init.send(sender=None)
+        else:
+            started()
+            signals.worker_ready.send(sender=worker)
+    yield
+    with _outside_loop():
+        if for_tasks:
+            signals.worker_process_shutdown.send(sender=None, pid=os.getpid(), exitcode=0)
+        else:
+            signals.worker_shutting_down.send(sender=hostname, sig="SIGTERM", how="Warm", exitcode=0)
+            signals.worker_shutdown.send(sender=worker)
+
+
+@contextmanager
+def _outside_loop() -> Iterator[None]:
+    """Hides the event loop, which stands still meanwhile. Receivers use Django's ORM and `asyncio.run`, and prepare this very thread."""
+    loop = _get_running_loop()
+    _set_running_loop(None)
+    try:
         yield
-        signals.worker_process_shutdown.send(sender=None, pid=os.getpid(), exitcode=0)
-    else:
-        started()
-        signals.worker_ready.send(sender=worker)
-        yield
-        signals.worker_shutting_down.send(sender=hostname, sig="SIGTERM", how="Warm", exitcode=0)
-        signals.worker_shutdown.send(sender=worker)
+    finally:
+        _set_running_loop(loop)

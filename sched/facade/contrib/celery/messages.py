@@ -42,6 +42,7 @@ _OWN_HEADERS = {*vars(Context), "task"} - {"timelimit", "ignore_result", "shadow
 """The headers that only Celery sets."""
 _OPTIONAL = ("eta", "expires", "group", "group_index", "parent_id", "shadow", "stamped_headers")
 """The headers that are left out if they are None, which is what a request has without them."""
+_EMBEDDED = ("callbacks", "errbacks", "chain", "chord")
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 _canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode
 
@@ -68,6 +69,21 @@ class Message:
 
 class _Inexact(Exception):  # noqa: N818 - a signal
     """JSON in a store would change a value."""
+
+
+def in_protocol_2(sent: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Returns a message that this process is sending, with the fields of protocol 1 moved to their places. None if it is no task."""
+    headers = dict(sent["headers"])
+    if {"task", "id"} <= headers.keys():
+        return sent
+    raw = compression.decompress(sent["body"], packed) if (packed := headers.pop("compression", None)) else sent["body"]
+    fields = serialization.loads(raw, sent["content-type"], sent["content-encoding"], force=True)
+    if not isinstance(fields, dict) or not {"task", "id", "args", "kwargs"} <= fields.keys():
+        return None
+    embed = {name: fields.pop(name, None) for name in _EMBEDDED}
+    serializer = serialization.registry.type_to_name[sent["content-type"]]
+    *_, body = serialization.dumps((fields.pop("args"), fields.pop("kwargs"), embed), serializer)
+    return {**sent, "body": body, "headers": headers | fields}
 
 
 def pack(sent: Mapping[str, Any], parameters: Sequence[str] = ()) -> dict[str, Any]:

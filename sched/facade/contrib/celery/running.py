@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 _SIGNALS = (RotaError, NoRetry, Cancel, Snooze, RetryAfter)
 """The errors that would make Rota repeat or cancel a run, although Celery has reported its failure."""
+_REQUEUED = "celery_requeued"
+"""The key of the checkpoint that has the attempt which put its message back."""
 _LONGEST_RESULT = 10_000
 """Rota's history keeps a result up to this many characters of JSON, for people. Programs read the result backend."""
 
@@ -57,7 +59,8 @@ class Runner:
         queue = ctx._attempt.delivered.queue  # noqa: SLF001 - no part of the public interface
         request = request_of(task, message, ctx.idempotency_key, queue)
         request |= {"hostname": self._hostname, "retries": request.get("retries", 0) + ctx.attempt - 1}
-        request["delivery_info"]["redelivered"] = (sender := Sender(ctx, request["id"], queue)).repeats
+        sender = Sender(ctx, request["id"], queue)
+        request["delivery_info"]["redelivered"] = sender.repeats or ctx.last_checkpoint == {_REQUEUED: ctx.attempt}
         if message.lifetime is not None:
             request["expires"] = (ctx.scheduled_for + timedelta(seconds=message.lifetime)).isoformat()
         if (expires := sending.instant(request.get("expires"))) and expires < datetime.now(UTC):
@@ -83,7 +86,7 @@ class Runner:
             raise _again(task, again) from value.exc if isinstance(value.exc, BaseException) else None
         if state == states.SUCCESS:
             return None if task.ignore_result or outcome is None else _for_history(value, outcome.retstr)
-        return self._unsuccessful(state, value)
+        return self._unsuccessful(ctx, request, state, value)
 
     def _read(self, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
         return messages.unpack(arguments, meta, self._task.app.conf.accept_content)
@@ -100,15 +103,17 @@ class Runner:
                     return sent
         return None
 
-    def _unsuccessful(self, state: str, value: Any) -> str:
+    def _unsuccessful(self, ctx: Any, request: dict[str, Any], state: str, value: Any) -> str:
         if state == states.IGNORED:
             return f"ignored: {value}" if str(value) else "ignored"
         if state == states.RETRY:
             return "retried as another job"
         if state == states.REJECTED:
             if value.requeue and self._task.acks_late:
+                if (last := ctx.last_checkpoint) is None or (isinstance(last, dict) and _REQUEUED in last):
+                    ctx.checkpoint({_REQUEUED: ctx.attempt})  # but never in place of the task's own
                 raise Snooze(1) from value
-            raise NoRetry(f"the task rejected its message: {value.reason}") from value
+            ends.report(self._task.app, self._task, Request(request), value)
         error = (
             NoRetry(f"the task failed with {type(value).__name__}: {value}") if isinstance(value, _SIGNALS) else value
         )

@@ -47,7 +47,7 @@ class Sent:
     @classmethod
     def of(cls, message: Mapping[str, Any], queue: str) -> Sent:
         headers = message["headers"]
-        task = current_app.tasks.get(headers["task"]) if current_app.finalized else None
+        task = current_app.tasks.get(headers["task"]) if current_app.finalized or current_app.autofinalize else None
         arguments = messages.pack(message, () if task is None else parameters(task))
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
         return cls(

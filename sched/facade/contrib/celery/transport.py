@@ -14,7 +14,7 @@ from celery import current_app
 from kombu import serialization
 from kombu.transport import virtual
 from rota.contrib.celery import sending
-from rota.contrib.celery.messages import name_of
+from rota.contrib.celery.messages import in_protocol_2, name_of
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.base.version import __version__
 
@@ -47,10 +47,10 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             )
         elif exchange == current_app.conf.event_exchange:
             _drop_events()
-        elif not {"task", "id"} <= message["headers"].keys():
+        elif (task := in_protocol_2(message)) is None:
             raise UsageError(
-                f"Rota's transport takes only tasks of Celery's protocol 2, and this message to {exchange or routing_key!r} is none: "
-                "set task_protocol=2, use no rpc:// backend, and give other messages a kombu Connection of their own"
+                f"Rota's transport takes only tasks, and this message to {exchange or routing_key!r} is none: "
+                "use no rpc:// backend, and give other messages a kombu Connection of their own"
             )
         else:
             properties = message["properties"]
@@ -60,7 +60,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             kept = {name: value for name, value in properties.items() if name not in _LEFT_OUT and _is_plain(value)}
             route = {"exchange": exchange, "routing_key": routing_key, "sent": sent}
             for queue in self._queues(exchange, routing_key):
-                sending.send(sending.Sent.of({**message, "properties": kept | route}, queue))
+                sending.send(sending.Sent.of({**task, "properties": kept | route}, queue))
 
     def _queues(self, exchange: str, key: str) -> list[str]:
         if not exchange:
@@ -79,7 +79,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
     def basic_consume(self, queue: str, *_: Any, **__: Any) -> NoReturn:
         raise UsageError(
             f"Rota's transport delivers no messages, so nothing can consume {queue!r}. Start `rota worker MODULE:app` in place of "
-            "`celery worker`, use a result backend other than rpc://, and revoke without reply=True"
+            "`celery worker`, and use a result backend other than rpc://"
         )
 
     basic_get = basic_consume
@@ -102,6 +102,11 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     driver_type = driver_name = "rota"
     connection_errors = (*virtual.Transport.connection_errors, Unreachable)
 
+    @property
+    def default_connection_params(self) -> dict[str, Any]:
+        """With a default host, kombu would warn each project that has no `broker_url`."""
+        return {}
+
     def driver_version(self) -> str:
         return __version__
 
@@ -115,6 +120,8 @@ def _control(command: dict[str, Any]) -> None:
     if method != "revoke":
         instead = f": use {_INSTEAD[method]}" if method in _INSTEAD else ", except revoke by id"
         raise UsageError(f"Rota's workers take no remote control, such as {method}{instead}")
+    if "reply_to" in command:
+        raise UsageError("Rota's workers send no replies: revoke without reply=True")
     ids = arguments["task_id"]
     for task_id in ids if isinstance(ids, list | tuple | set) else [ids]:
         sending.revoke(str(task_id), terminate=bool(arguments.get("terminate")))
