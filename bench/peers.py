@@ -1,7 +1,7 @@
 """Compare Rota with Celery, Dramatiq, Taskiq, Procrastinate and PgQueuer, with the same jobs and equal guarantees.
 
 The floor, Rota and the peers run in turns on the same servers. The peers are installed into .rota/peers in the versions of
-bench/requirements-peers.txt. bench/peers/ has one module for each system, with its settings.
+bench/requirements-peers.txt. bench/peers/ has one module for each system, with its settings. With Celery, its tasks also run on Rota.
 
     enqueue              the system's fastest producer fills the queue, and no worker runs
     single               one producer submits one job at a time and waits until it is stored, and no worker runs
@@ -61,12 +61,13 @@ class System:
     """One of the compared systems.
 
     It gets `share` times --jobs, so that each measurement takes some seconds. `known` is the recorded ratio of its drain rate to
-    the floor's.
+    the floor's. With `ours`, Rota stores and runs the jobs.
     """
 
     name: str
     share: float
     known: float | None = None
+    ours: bool = False
 
     @property
     def module(self) -> str:
@@ -76,7 +77,8 @@ class System:
 
 FLOOR_DRAINED = 24_350
 """The recorded median of the floor's `drained`, from the same machine as the recorded rates of the peers."""
-ROTA = System("rota", 3.0)
+ROTA = System("rota", 3.0, ours=True)
+CELERY_ON_ROTA = System("celery_on_rota", 0.75, ours=True)
 PEERS = [
     System("celery", 0.75, 1_800 / FLOOR_DRAINED),
     System("dramatiq", 1.5, 11_900 / FLOOR_DRAINED),
@@ -121,7 +123,7 @@ class Setup:
 
     def __init__(self, system: System, store: str, broker: str, folder: Path) -> None:
         self.store = store
-        self._python = OURS / "python" if system is ROTA else PEERS_PYTHON
+        self._python = OURS / "python" if system.ours else PEERS_PYTHON
         self._system = system
         self._tally = folder / "tally"
         self._tally.mkdir()
@@ -276,11 +278,11 @@ class Run:
         jobs = self.jobs(system)
         with new_setup(system) as setup, ExitStack() as stack:
             setup.call("enqueue", jobs)
-            if system is ROTA:  # the scheduler fills the queue
+            if system.ours:  # the scheduler fills the queue
                 stack.enter_context(setup.running([["rota", "scheduler"]]))
                 wait_until_published(setup, jobs)
             setup.analyze()
-            with setup.working(skip=int(system is ROTA)):
+            with setup.working(skip=int(system.ours)):
                 last = setup.wait(jobs)
             times = setup.times()
         self.record(system.name, "drain", jobs, per_s=(jobs - 1) / (last - times[0]), again=len(times) - jobs)
@@ -394,17 +396,25 @@ def table(run: Run, systems: Sequence[System]) -> None:
 def verdict(run: Run, peers: Sequence[System]) -> None:
     """Compare Rota with each peer, and check whether the peer reached its known speed."""
     for peer in peers:
-        row: dict[str, Any] = {}
-        for name, figure, better in CONTESTS:
-            ours, theirs = run.median("rota", figure), run.median(peer.name, figure)
-            if ours is not None and theirs is not None:
-                row[name] = f"{'ahead' if (ours - theirs) * better > 0 else 'BEHIND'}, {ours / theirs:.3g} times"
+        row = contests(run, ROTA.name, peer.name)
         floor, drained = run.median("floor", "drain per_s"), run.median(peer.name, "drain per_s")
         if floor and drained and peer.known:
             row["drain_of_floor"] = round(drained / floor, 3)
             row["on_record"] = round(peer.known, 3)
             row["measured_at_its_best"] = drained / floor >= WITHIN * peer.known
         run.report.add("Rota compared with each peer", peer=peer.name, **row)
+    if row := contests(run, CELERY_ON_ROTA.name, "celery"):
+        run.report.add("Celery's tasks on Rota, compared with Celery", **row)
+
+
+def contests(run: Run, system: str, peer: str) -> dict[str, Any]:
+    """Say for each figure that both have whether `system` is ahead of `peer`, and by how much."""
+    row = {}
+    for name, figure, better in CONTESTS:
+        ours, theirs = run.median(system, figure), run.median(peer, figure)
+        if ours is not None and theirs is not None:
+            row[name] = f"{'ahead' if (ours - theirs) * better > 0 else 'BEHIND'}, {ours / theirs:.3g} times"
+    return row
 
 
 def jobs_of(system: System, jobs: int) -> int:
@@ -412,14 +422,14 @@ def jobs_of(system: System, jobs: int) -> int:
     return max(100, round(jobs * system.share))
 
 
-def measure(run: Run, peers: Sequence[System]) -> None:
+def measure(run: Run, systems: Sequence[System]) -> None:
     """Run one round."""
     for what in run.options.only:
         if what in {"drain", "end_to_end"}:
             run.floor()
         if what == "end_to_end":
             run.end_to_end_stored()
-        for system in (ROTA, *peers):
+        for system in systems:
             getattr(run, what)(system)
 
 
@@ -439,19 +449,20 @@ def main() -> None:
     options.peers = common.chosen("--peers", options.peers, names.split(","))
     options.only = common.chosen("--only", options.only, MEASURES)
     peers = [peer for peer in PEERS if peer.name in options.peers]
+    systems = [ROTA, *([CELERY_ON_ROTA] if "celery" in options.peers else []), *peers]
     try:
         venv.ensure_tools(PEERS_PYTHON.parent.parent, REQUIREMENTS)
     except Missing as error:
         raise SystemExit(f"bench: cannot measure the peers: {error}") from None
     report = common.Report("peers", options)
     report.rows[0] |= {
-        "jobs": {system.name: jobs_of(system, options.jobs) for system in (ROTA, *peers)},
+        "jobs": {system.name: jobs_of(system, options.jobs) for system in systems},
         "peers": versions(PEERS_PYTHON),
     }
     run = Run(options, report)
     for _ in common.rounds(options, report):
-        measure(run, peers)
-    table(run, [ROTA, *peers])
+        measure(run, systems)
+    table(run, systems)
     verdict(run, peers)
     report.show()
 
