@@ -39,6 +39,13 @@ def held_jobs(house, number, **fields):
     return gate, [job.id for job in jobs]
 
 
+def test_a_held_run_on_postgres_is_listed_with_a_ready_at_as_in_released_versions(house):
+    held_jobs(house, 1)
+    with Client.open(house.store.url) as client:
+        (run,) = client.runs(state="held")
+    assert run["ready_at"] is not None
+
+
 def test_a_pause_that_races_with_admission_either_wins_or_is_refused(house):
     gate, jobs = held_jobs(house, 40)
     gate.change(PauseLimit("bank", 0, ""))

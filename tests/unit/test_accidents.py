@@ -339,3 +339,15 @@ def test_each_field_of_a_command_refuses_an_empty_value(box, kind):
         "exclude=[]",
         "needs=[]",
     }
+
+
+@pytest.mark.parametrize("member", [False, True])
+def test_a_command_cannot_bring_the_checksum_that_vouches_for_a_pickle(member):
+    body = {"handler": "fail", "meta": {"rota.checksum": "0" * 40}}
+    body = {"handler": "fail", "needs": [body]} if member else body
+    properties = SimpleNamespace(
+        type="job.submit", user_id="ann", message_id=new_job_id(), app_id=None, reply_to=None, headers=None
+    )
+    command = amqp.read(SimpleNamespace(properties=properties, body=json.dumps(body).encode()))
+    with pytest.raises(UsageError, match="which only Rota sets"):
+        amqp.job_of(command, {"fail": HandlerRow("fail", "shop", "shop", fail.schema)})

@@ -1,0 +1,1 @@
+"""A Celery project that bills customers."""
