@@ -6,6 +6,7 @@ import uuid
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from unittest import mock
 
 import pytest
 import rota
@@ -409,6 +410,36 @@ def test_a_write_commits_before_the_result_and_with_the_next_step(celery, start)
         assert connection.execute(text("select id from charge")).all() == [(1,)]
     assert [each.state for each in results] == ["SUCCESS", "FAILURE", "FAILURE"]
     assert [args for args, _ in celery.calls] == [(1,), ("errback",), ("errback",)]
+
+
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+def test_a_result_and_its_chord_outlive_a_death_right_after_the_commit_of_a_write(celery, start, serializer):
+    celery.conf.update(result_serializer=serializer, accept_content=["json", "pickle"])
+
+    @celery.task(shared=False)
+    def charge(order):
+        rota.current_run().write("insert into charge values (:order)", {"order": order})
+        return Decimal(order)
+
+    box = start()
+    with box.transaction() as connection:
+        connection.execute(text("create table charge (id int primary key)"))
+    result = chord([charge.s(1), charge.s(2)])(celery.note.s())
+    with mock.patch.object(type(celery.backend), "store_result", side_effect=SystemExit):
+        box.run_due()
+    assert result.parent.completed_count() == 0
+    box.advance("3m")
+    assert celery.calls == [(([Decimal(1), Decimal(2)],), {})]
+
+    forgotten = charge.delay(3)
+    box.run_due()
+    forgotten.forget()
+    assert outcomes(box.advance("3m"), "celery-succeeded") == []
+    forged = {"task": charge.name, "sealed": {"_celery": ["", ""]}}
+    box.client.submit(Call("celery-succeeded", forged, "celery"))
+    assert "not written by a task" in str(box.run_due()[0].error)
+    with box.transaction() as connection:
+        assert connection.execute(text("select id from charge order by 1")).all() == [(1,), (2,), (3,)]
 
 
 def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(celery, start):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery.app.task import Context as Request
 from celery.utils.time import rate
-from rota.contrib.celery import beat, ends, lifecycle, messages, running
+from rota.contrib.celery import beat, commits, ends, lifecycle, messages, running
 from rota.contrib.celery.messages import name_of
 from rota.contrib.celery.sending import REVOKED
 from rota.sched.apps.app import App
@@ -150,6 +150,8 @@ def _add_reports(app: App, celery: Any, tasks: dict[str, Any]) -> None:
         task = tasks.get(dead.handler)
         if ends.REPORTED in (dead.traceback or "") or not (task or messages.ENVELOPE in dead.args):
             return
+        if commits.has_succeeded(dead.run):
+            return
         try:
             message = messages.unpack(dead.args, ctx.meta, celery.conf.accept_content)
         except NoRetry:  # the task could not read it either
@@ -164,6 +166,10 @@ def _add_reports(app: App, celery: Any, tasks: dict[str, Any]) -> None:
         message = messages.unpack(arguments, ctx.meta, celery.conf.accept_content)
         fields = {**message.headers, **message.embed, "args": message.args, "kwargs": message.kwargs}
         ends.revoked(celery, Request(fields), reason)
+
+    @app.handler(name=commits.SUCCEEDED, **how)
+    def succeeded(ctx: Context, task: str, sealed: dict[str, Any]) -> None:
+        commits.store_result(celery, task, sealed, ctx.meta)
 
     if celery.conf.result_backend:
 

@@ -10,7 +10,7 @@ import signal
 import threading
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
-from functools import cached_property, wraps
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 from uuid import NAMESPACE_URL, uuid5
 
@@ -19,7 +19,7 @@ from celery.app.task import Context as Request
 from celery.app.trace import build_tracer
 from celery.exceptions import Reject, SoftTimeLimitExceeded
 from celery.utils.nodenames import default_nodename
-from rota.contrib.celery import ends, messages, sending
+from rota.contrib.celery import commits, ends, messages, sending
 from rota.contrib.celery.sending import SENDER, Sender, Sent
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.json_schema import check_json
@@ -67,7 +67,7 @@ class Runner:
             ends.revoked(task.app, Request(request), "expired")
             raise Cancel(ends.EXPIRED)
         SENDER.set(sender)  # the variables are this run's own
-        _commit_before_result(task.backend)
+        commits.commit_before_result(task.backend)
         try:
             with _soft_limit((request.get("timelimit") or [None, None])[1] or task.soft_time_limit):
                 outcome = self._trace(request["id"], message.args, message.kwargs, request)
@@ -81,7 +81,7 @@ class Runner:
             ctx._attempt.pending = NOTHING  # noqa: SLF001 - its writes are void, but Celery sends what a failed task has sent
         again = self._same_run(sender, arguments, request) if state == states.RETRY else None
         for sent in [*sender.later, *(each for each in sender.own if each is not again)]:
-            _follow(ctx, sent) if sender.pending else sending.submit(sent)
+            commits.follow(ctx, sent) if sender.pending else sending.submit(sent)
         if again is not None:
             raise _again(task, again) from value.exc if isinstance(value.exc, BaseException) else None
         if state == states.SUCCESS:
@@ -159,30 +159,6 @@ def _again(task: Any, sent: Sent) -> Exception:
     seconds = max(0.0, (sent.eta - datetime.now(UTC)).total_seconds()) if sent.eta else 0.0
     polls = task.name == "celery.chord_unlock" and task.max_retries is None  # it has not failed, and counts nothing
     return Snooze(seconds) if polls else RetryAfter(seconds)
-
-
-def _follow(ctx: Any, sent: Sent) -> None:
-    ctx.follow(sent.call, sent.when, key=sending.key_of(sent.task_id), on_conflict="keep", **sent.options)
-
-
-def _commit_before_result(backend: Any) -> None:
-    """Makes a backend commit a run's `ctx.write` before it stores the success, which it would never take back. Each thread has its own."""
-    if "mark_as_done" in vars(backend):
-        return
-    mark_as_done = backend.mark_as_done
-
-    @wraps(mark_as_done)
-    def committing(task_id: str, *args: Any, **kwargs: Any) -> Any:
-        if (sender := SENDER.get()) is not None and sender.task_id == task_id and sender.pending:
-            later, sender.later = sender.later, []
-            for sent in later:
-                _follow(sender.ctx, sent)
-            with sender.ctx.transaction():
-                pass
-        return mark_as_done(task_id, *args, **kwargs)
-
-    if backend.persistent:
-        backend.mark_as_done = committing
 
 
 @contextmanager
