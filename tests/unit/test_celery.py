@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import os
 import uuid
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
@@ -456,3 +457,9 @@ def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(ce
     assert len(outcomes(box.advance(30), "sync")) == 2
     runs = box.advance("5m")
     assert [len(outcomes(runs, name)) for name in ("sync", "slow")] == [1, 2]
+
+
+@pytest.mark.parametrize(("given", "expected"), [(3, 3), ("3", 3), ("auto", os.cpu_count()), (None, os.cpu_count())])
+def test_the_concurrency_is_that_of_celery(celery, given, expected):
+    celery.conf.worker_concurrency = given
+    assert adopt(celery).defaults["concurrency"] == expected

@@ -81,8 +81,9 @@ def load(celery: Any) -> None:
 def _defaults(celery: Any) -> dict[str, object]:
     conf = celery.conf
     kilobytes = conf.worker_max_memory_per_child
+    given = int(conf.worker_concurrency) if str(conf.worker_concurrency).isdecimal() else None  # it may be "auto"
     return {
-        "concurrency": 1 if conf.worker_pool == "solo" else conf.worker_concurrency or os.cpu_count() or 2,
+        "concurrency": 1 if conf.worker_pool == "solo" else given or os.cpu_count() or 2,
         "max_runs": conf.worker_max_tasks_per_child or 0,
         "max_memory": max(10_000_000, 1024 * kilobytes) if kilobytes else 0,
     }
