@@ -136,7 +136,11 @@ def _essentials(celery: Any) -> Iterator[Check]:
     if conf.task_protocol != 2:
         yield Check("task_protocol", "failed", "Rota takes only messages of protocol 2", "set it to 2")
     if not str(conf.worker_concurrency or 0).isdecimal():
-        yield _warn("worker_concurrency", f"it is {conf.worker_concurrency!r}, and Rota takes the number of cores", "set a number")
+        yield _warn(
+            "worker_concurrency",
+            f"it is {conf.worker_concurrency!r}, and Rota takes the number of cores",
+            "set a number",
+        )
     pool = conf.worker_pool if isinstance(conf.worker_pool, str) else conf.worker_pool.__module__
     if "gevent" in pool or "eventlet" in pool:
         text = f"Rota uses threads instead of {pool}, and patches no modules"
