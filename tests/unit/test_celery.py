@@ -128,6 +128,18 @@ def test_messages_of_protocol_1_run(celery, start, options):
     assert (result.state, celery.calls) == ("SUCCESS", [(([1, 2],), {"last": True})])
 
 
+def test_task_received_gets_the_request_of_a_worker(celery, start, heard):
+    received, box = heard(signals.task_received), start()
+    task = celery.add.s(1, y=2)
+    task.stamp(shop="north")
+    result = task.apply_async(link=celery.note.s())
+    box.run_due()
+    first, second = (call["request"] for call in received)
+    assert (first.id, first.name, first.args, first.kwargs) == (result.id, "shop.add", [1], {"y": 2})
+    assert (first.stamps, first.chord, second.parent_id) == ({"shop": "north"}, None, result.id)
+    assert received[0]["sender"].app is celery
+
+
 def test_a_pickle_is_read_only_if_the_app_accepts_it_and_the_transport_has_written_it(celery, start):
     box = start()
     refused = celery.note.apply_async([1], serializer="pickle")

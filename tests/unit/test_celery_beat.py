@@ -258,19 +258,17 @@ def test_doctor_lists_all_differences_of_an_app_that_rota_refuses(celery):
     }
     options = {"priority": 1, "rate_limit": "1/s", "serializer": "pickle", "time_limit": 5, "Request": "my:Request"}
     options["acks_on_failure_or_timeout"] = False
-    celery.conf.update(
-        settings, result_backend="rpc://", task_protocol=1, task_queues=[Queue("celery"), Broadcast("all")]
-    )
+    celery.conf.update(settings, result_backend="rpc://", task_queues=[Queue("celery"), Broadcast("all")])
     celery.conf.beat_schedule = {name: {"task": "shop.note", "schedule": 5, "relative": True} for name in "ab"}
     celery.task(name="shop-note", shared=False, acks_late=True, **options)(troubles)
     celery.steps["worker"].add(type("Mine", (bootsteps.Step,), {"__module__": __name__}))
-    receiver = signals.task_received.connect(lambda **_: None)
+    receiver = signals.heartbeat_sent.connect(lambda **_: None)
     try:
         code, checks = rota("doctor")
     finally:
-        signals.task_received.disconnect(receiver)
-    warnings = {(name, "warning") for name in (*settings, *options, "bootsteps", "signal task_received")}
-    failures = {(name, "failed") for name in ("result_backend", "task_protocol", "queue all", "names", "schedule")}
+        signals.heartbeat_sent.disconnect(receiver)
+    warnings = {(name, "warning") for name in (*settings, *options, "bootsteps", "signal heartbeat_sent")}
+    failures = {(name, "failed") for name in ("result_backend", "queue all", "names", "schedule")}
     assert (code, (warnings | failures) - troubles(checks)) == (1, set())
     assert [row["name"] for row in checks].count("schedule") == 2
     assert "secret" not in str(checks)

@@ -43,11 +43,11 @@ SETTINGS: dict[str, Differs | None] = {
     "database_* security_* broker_pool_* task_acks_late task_always_eager task_annotations task_create_missing_queues "
     "task_create_missing_queue_exchange_type task_default_queue task_default_exchange task_default_exchange_type "
     "task_default_routing_key task_eager_propagates task_ignore_result task_store_eager_result task_publish_retry "
-    "task_publish_retry_policy task_reject_on_worker_lost task_remote_tracebacks task_repr_maxlevels task_routes "
+    "task_protocol task_publish_retry_policy task_reject_on_worker_lost task_remote_tracebacks task_repr_maxlevels task_routes "
     "task_store_errors_even_if_ignored task_track_started task_allow_error_cb_on_chord_header "
     "worker_disable_rate_limits worker_max_memory_per_child worker_max_tasks_per_child": None,
     # The functions below look at these, or at the options that they give to each task.
-    "broker_transport broker_transport_options task_protocol task_queues worker_pool worker_concurrency task_serializer "
+    "broker_transport broker_transport_options task_queues worker_pool worker_concurrency task_serializer "
     "task_default_rate_limit task_default_priority task_time_limit task_soft_time_limit task_acks_on_* "
     "task_retry_on_worker_lost": None,
     "broker_url broker_read_url broker_write_url broker_host broker_port broker_user broker_password broker_vhost "
@@ -85,7 +85,7 @@ SENT = {
     *("before_task_publish", "after_task_publish", "task_sent", "task_prerun", "task_postrun", "task_success"),
     *("task_retry", "task_failure", "task_internal_error", "task_revoked", "import_modules", "celeryd_init"),
     *("celeryd_after_setup", "worker_init", "worker_process_init", "worker_process_shutdown", "worker_ready"),
-    *("worker_shutting_down", "worker_shutdown"),
+    *("worker_shutting_down", "worker_shutdown", "task_received"),
 }
 """The signals that are also sent on Rota."""
 _TRANSPORT = "rota.contrib.celery:Transport"
@@ -133,8 +133,6 @@ def _essentials(celery: Any) -> Iterator[Check]:
     if "rpc" in str(conf.result_backend).partition(":")[0]:
         remedy = "use another one, such as db+postgresql:// or django-db, or none"
         yield Check("result_backend", "failed", "rpc:// needs Celery's broker", remedy)
-    if conf.task_protocol != 2:
-        yield Check("task_protocol", "failed", "Rota takes only messages of protocol 2", "set it to 2")
     if not str(conf.worker_concurrency or 0).isdecimal():
         yield _warn(
             "worker_concurrency",

@@ -66,6 +66,10 @@ class Message:
     properties: dict[str, Any] = field(default_factory=dict)
     lifetime: float | None = None
 
+    @property
+    def body(self) -> tuple[Sequence[Any], dict[str, Any], dict[str, Any]]:
+        return self.args, self.kwargs, dict.fromkeys(_EMBEDDED) | self.embed
+
 
 class _Inexact(Exception):  # noqa: N818 - a signal
     """JSON in a store would change a value."""

@@ -11,15 +11,17 @@ import threading
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from uuid import NAMESPACE_URL, uuid5
 
-from celery import states
+from celery import signals, states
 from celery.app.task import Context as Request
 from celery.app.trace import build_tracer
 from celery.exceptions import Reject, SoftTimeLimitExceeded
 from celery.utils.nodenames import default_nodename
-from rota.contrib.celery import commits, ends, messages, sending
+from celery.worker.request import Request as Received
+from rota.contrib.celery import commits, ends, lifecycle, messages, sending
 from rota.contrib.celery.sending import SENDER, Sender, Sent
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.json_schema import check_json
@@ -66,6 +68,8 @@ class Runner:
         if (expires := sending.instant(request.get("expires"))) and expires < datetime.now(UTC):
             ends.revoked(task.app, Request(request), "expired")
             raise Cancel(ends.EXPIRED)
+        if signals.task_received.receivers:
+            self._announce(message, request)
         SENDER.set(sender)  # the variables are this run's own
         commits.commit_before_result(task.backend)
         try:
@@ -87,6 +91,13 @@ class Runner:
         if state == states.SUCCESS:
             return None if task.ignore_result or outcome is None else _for_history(value, outcome.retstr)
         return self._unsuccessful(ctx, request, state, value)
+
+    def _announce(self, message: Message, request: dict[str, Any]) -> None:
+        """Sends `task_received`, whose request is that of Celery's worker, and not the task's own."""
+        task, around = self._task, {name: request[name] for name in ("delivery_info", "properties")}
+        delivered = SimpleNamespace(headers=request, body=message.body, payload=message.body, **around)
+        received = Received(delivered, app=task.app, task=task, hostname=self._hostname, decoded=True)
+        signals.task_received.send(sender=lifecycle.Worker.of(task.app), request=received)
 
     def _read(self, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
         return messages.unpack(arguments, meta, self._task.app.conf.accept_content)
