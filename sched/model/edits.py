@@ -18,6 +18,7 @@ from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
 from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, for_record
 from rota.sched.base.storable import loads
 from rota.sched.model import request as requests
+from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.policy import OWN, Policy, given
 from rota.sched.timing.policies import warn_about
 from rota.sched.timing.schedule import Once, Schedule
@@ -235,8 +236,14 @@ def with_args(old: str, some: Mapping[str, Any]) -> str:
 
 
 def dropped_args(stored: Iterable[str], args: Mapping[str, Any] | None) -> tuple[str, ...]:
-    """The names of the stored arguments that `args` lacks."""
-    return tuple(name for name in stored if args is not None and name not in args)
+    """The names of the stored arguments that `args` lacks. Raises UsageError if a task would lose its envelope."""
+    dropped = tuple(name for name in stored if args is not None and name not in args)
+    if ENVELOPE in dropped:
+        raise UsageError(
+            f"args replaces all arguments, also {ENVELOPE}, which has the task's id and its next steps: "
+            "change single ones, with `update --arg` or `redrive --set-arg`"
+        )
+    return dropped
 
 
 def _check_parts(parts: Mapping[str, Any], when: When | None) -> None:

@@ -18,6 +18,8 @@ META_LIMIT = 4096
 """The size limit of `meta`, in bytes of JSON."""
 CHECKSUM = "rota.checksum"
 """The key in `meta` with which an adapter vouches for the arguments of one job. AMQP refuses it, and no job inherits it."""
+ENVELOPE = "_celery"
+"""The argument in which that adapter keeps a task's id and what follows the task. No change may drop it."""
 
 
 class Inheritance(NamedTuple):

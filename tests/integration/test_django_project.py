@@ -311,6 +311,12 @@ def test_a_task_of_celery_is_sent_with_the_transaction(store_url, broker_url, tm
     assert till.entries() == ["started", "view kept kept"]
 
 
+def test_rota_dev_with_a_celery_app_opens_no_store_beside_that_of_django(store_url, tmp_path):
+    done = forks.run([forks.ROTA, "dev", "django_till.celery:app"], Till(tmp_path, store_url).env, cwd=tmp_path)
+    assert done.returncode == 2
+    assert "uses a server only if you name it" in " ".join(done.stderr.split())
+
+
 # Faults, on servers.
 
 

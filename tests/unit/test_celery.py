@@ -349,6 +349,61 @@ def test_expiry_revoke_and_cancel_reach_the_backend_and_the_signal(celery, start
         waiting.get()
 
 
+def test_a_cancel_reaches_the_backend_for_a_task_without_code_or_worker(celery, start):
+    box = start()
+    box.client.apply(adopt(celery))
+    results = [celery.send_task("shop.gone", countdown=600), celery.note.apply_async(queue="unserved", countdown=600)]
+    for each in results:
+        box.client.cancel(each.id)
+    box.advance("1m")
+    assert {run["queue"] for run in box.client.runs(handler="celery-revoked", state="succeeded")} == {"celery"}
+    assert [each.state for each in results] == ["REVOKED"] * 2
+
+
+def test_no_change_drops_the_id_and_the_chain_of_a_task(celery, start):
+    box = start()
+    result = (celery.add.s(1, "x") | celery.note.s()).delay()
+    with pytest.raises(UsageError, match="update --arg"):
+        box.client.update(result.parent.id, args={"x": 1, "y": 2})
+    box.run_due()
+    with pytest.raises(UsageError, match="redrive --set-arg"):
+        box.client.redrive(handler="shop-add", args={"x": 1, "y": 2})
+    box.client.redrive(handler="shop-add", set_arg={"y": 2})
+    box.run_due()
+    assert celery.calls == [((3,), {})]
+
+
+def test_a_redriven_task_runs_although_it_has_expired(celery, start, monkeypatch):
+    box = start()
+    result = celery.add.apply_async([1, "x"], expires=3600)
+    box.run_due()
+    later = mock.Mock(now=lambda zone: datetime.now(zone) + timedelta(hours=2))
+    monkeypatch.setattr("rota.contrib.celery.running.datetime", later)
+    box.client.redrive(handler="shop-add", set_arg={"y": 2})
+    box.run_due()
+    assert result.state == "SUCCESS"
+
+
+def test_a_task_whose_limit_could_not_see_its_key_does_not_run(celery, start):
+    @celery.task(shared=False, rota_limit=Limit("shops", key="shop", each=Each(running=1)))
+    def sync(shop=None): ...
+
+    box = start()
+    results = [sync.apply_async(["acme"], compression="zlib"), sync.delay("acme"), sync.delay()]
+    box.run_due()
+    assert [each.state for each in results] == ["FAILURE", "SUCCESS", "SUCCESS"]
+    assert "limit counts by shop" in str(results[0].result)
+
+
+def test_a_sender_finds_its_app_where_that_is_not_the_current_one(celery, start, monkeypatch):
+    box = start()
+    monkeypatch.setattr(
+        "rota.contrib.celery.sending._get_active_apps", lambda: [celery]
+    )  # without those of other tests
+    with Celery("empty"):
+        assert box.client.get(celery.add.delay(2, 3).id).job["args"]["x"] == 2
+
+
 # The worker
 
 

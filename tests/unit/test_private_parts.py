@@ -52,7 +52,7 @@ PUBLIC_MODULES = [
     r"billiard\.einfo",
     r"celery\.(app\.(backends|defaults|task)|beat|exceptions|schedules|signals|states|utils\.(nodenames|time))",
     r"celery\.(backends\.base|worker\.request)",
-    r"kombu\.(common|compression|serialization|transport(\.virtual)?|utils(\.json)?)",
+    r"kombu\.(common|compression|exceptions|serialization|transport(\.virtual)?|utils(\.json|\.encoding)?)",
     r"django\.(apps|conf|urls|db|db\.transaction|db\.(backends|models)\.signals|utils|utils\.(module_loading|timezone|translation))",
     r"django\.core(\.(cache|checks|exceptions|signals|management\.base|management\.commands\.migrate))?",
     r"hypothesis\.\w+",

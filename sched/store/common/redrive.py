@@ -114,12 +114,13 @@ def _take(
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive)
     back = set() if alive else (yield from _one_of_each_key(store, batch))
+    if how and how.args:
+        chosen = set(batch.runs)
+        stored = {name for row in rows if row[:2] in chosen for name in loads(row.args)}
+        batch.dropped.update(dropped_args(stored, loads(how.args)))
     written = (yield from write(batch.runs)) if batch.runs else {}
     for key in written.keys() & back:
         yield from store.give_key_back(key.job_id)
-    if how and how.args:
-        stored = {name for row in rows if row[:2] in written for name in loads(row.args)}
-        batch.dropped.update(dropped_args(stored, loads(how.args)))
     if written and store.keeps_needs:
         yield from after_death(store, ids := sorted({key.job_id for key in written}))
         yield from pass_on_end(store, ids if alive else [])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import logging
 import os
+import sys
 from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -20,6 +21,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.client import default
 from rota.sched.handlers.context import Context  # noqa: TC002 - Rota reads the annotations of handlers
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.limits import Limit
 from rota.sched.model.on_dead import DeadRun  # noqa: TC002 - as above
 from rota.sched.model.policy import Retry
@@ -53,6 +55,8 @@ def adopt(celery: Any) -> App:
             "the result backend rpc:// needs Celery's broker: use another one, such as db+postgresql:// or django-db, or none"
         )
     app = App(name_of(celery.main if celery.main not in {None, "__main__"} else "celery"))
+    if config := sys.modules.get("rota.contrib.django.config"):  # so `rota dev` does not open a store of its own
+        app.store = lambda: config.store_url(config.store_alias())
     app.queues = {name_of(name) for name in celery.amqp.queues}
     app.defaults = _defaults(celery)
     tasks: dict[str, Any] = {}
@@ -107,13 +111,15 @@ def limit_of(task: Any) -> Limit | None:
 
 
 def _add_task(app: App, celery: Any, task: Any) -> None:
-    runner, limit, processes = running.Runner(task), limit_of(task), lifecycle.uses_processes(celery)
+    limit, processes = limit_of(task), lifecycle.uses_processes(celery)
+    key = None if getattr(limit, "key", None) == "tenant" else getattr(limit, "key", None)
+    runner = running.Runner(task, key)
 
     def run(ctx: Context, /, **arguments: Any) -> Any:
         return runner.run(ctx, arguments)
 
-    if limit is not None and getattr(limit, "key", None) not in {None, "tenant"}:
-        run.__signature__ = _with_key(inspect.signature(run), task, str(limit.key))  # type: ignore[attr-defined]
+    if key is not None:
+        run.__signature__ = _with_key(inspect.signature(run), task, str(key))  # type: ignore[attr-defined]
     run.__doc__ = task.__doc__
     builtin = task.name.startswith("celery.")  # these only send other tasks, and a chord would hang without them
     repeats_crash = builtin or (task.acks_late and task.reject_on_worker_lost)
@@ -149,7 +155,7 @@ def _add_reports(app: App, celery: Any, tasks: dict[str, Any]) -> None:
     @app.handler(name="celery-failed", **how)
     def failed(ctx: Context, dead: DeadRun) -> None:
         task = tasks.get(dead.handler)
-        if ends.REPORTED in (dead.traceback or "") or not (task or messages.ENVELOPE in dead.args):
+        if ends.REPORTED in (dead.traceback or "") or not (task or ENVELOPE in dead.args):
             return
         if commits.has_succeeded(dead.run):
             return
@@ -176,7 +182,7 @@ def _add_reports(app: App, celery: Any, tasks: dict[str, Any]) -> None:
 
         @app.handler(name="celery-find-cancels", queue=how["queue"], retry=Retry(attempts=1))
         def find_cancels(ctx: Context) -> int:
-            return ends.find_cancels(ctx, set(tasks))
+            return ends.find_cancels(ctx, set(tasks), app.queues)
 
         app.schedule(name_of(f"{app.name}-find-cancels"), find_cancels.call(), every(CANCEL_SECONDS, overlap="skip"))
 

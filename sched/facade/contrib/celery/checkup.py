@@ -133,6 +133,9 @@ def _essentials(celery: Any) -> Iterator[Check]:
     if "rpc" in str(conf.result_backend).partition(":")[0]:
         remedy = "use another one, such as db+postgresql:// or django-db, or none"
         yield Check("result_backend", "failed", "rpc:// needs Celery's broker", remedy)
+    if not {"json", "application/json"} & set(conf.accept_content):
+        text = "Rota's worker runs jobs in JSON, too, so it enforces no signatures"
+        yield _warn("accept_content", text, "restrict who may write to the store")
     if not str(conf.worker_concurrency or 0).isdecimal():
         yield _warn(
             "worker_concurrency",

@@ -20,6 +20,7 @@ from rota.contrib.celery import messages, sending
 from rota.sched.base.errors import NotFound, RotaError, UsageError
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
 from rota.sched.timing.schedule import after
 
@@ -70,7 +71,7 @@ def _follow_with_result(sender: sending.Sender, backend: Any, result: Any, reque
     key = _key_of(sender.ctx.idempotency_key)
     try:
         parts.append(backend.encode({name: request.get(name) for name in _OF_REQUEST}))
-        sealed = {messages.ENVELOPE: [base64.b64encode(ensure_bytes(part)).decode() for part in parts]}
+        sealed = {ENVELOPE: [base64.b64encode(ensure_bytes(part)).decode() for part in parts]}
         call = Call(SUCCEEDED, {"task": request.get("task"), "sealed": sealed}, sender.queue)
         sender.ctx.follow(call, after(_WAIT), key=key, on_conflict="keep", meta=messages.checksum(sealed))
     except (EncodeError, UsageError) as error:
@@ -95,6 +96,6 @@ def store_result(celery: Any, task: str, sealed: Mapping[str, Any], meta: Mappin
     if not messages.checksum(sealed).items() <= meta.items():
         raise NoRetry("this result was not written by a task, or has been changed: discard the run")
     backend = celery.tasks.get(task, celery).backend
-    result, request = (backend.decode(base64.b64decode(part)) for part in sealed[messages.ENVELOPE])
+    result, request = (backend.decode(base64.b64decode(part)) for part in sealed[ENVELOPE])
     if backend.get_state(request["id"]) != states.SUCCESS:
         backend.mark_as_done(request["id"], result, Request(request))

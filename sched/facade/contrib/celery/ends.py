@@ -73,14 +73,18 @@ def report(celery: Any, task: Any, request: Request, error: Exception) -> None:
         signals.task_failure.send(sender=task, task_id=request.id, **called, **how)
 
 
-def find_cancels(ctx: Context, handlers: set[str]) -> int:
-    """Reports the tasks that people have cancelled in Rota since the last successful look. Returns their number."""
+def find_cancels(ctx: Context, handlers: set[str], queues: set[str]) -> int:
+    """Reports the tasks that people have cancelled in Rota since the last successful look. Returns their number.
+
+    queues: those of the app. A task there counts even if its code is gone.
+    """
     client, found = default.clients_of(None).blocking, 0
     last = next(iter(client.runs(job=ctx.job_id, state="succeeded", limit=1)), None)
     since = datetime.fromisoformat(last["scheduled_for"]) - OVERLAP if last else ctx.scheduled_for - timedelta(days=1)
     for state in ("cancelled", "expired"):
         for row in client.runs(state=state, since=since):
-            if row["handler"] in handlers and row["reason"] != EXPIRED and isinstance(row["args"], dict):
+            ours = row["handler"] in handlers or row["queue"] in queues
+            if ours and row["reason"] != EXPIRED and isinstance(row["args"], dict):
                 sending.report_cancelled(row["job_id"], row, "expired" if state == "expired" else "revoked")
                 found += 1
     return found

@@ -64,6 +64,8 @@ def around_worker(celery: Any, started: Callable[[], None]) -> Iterator[None]:
             celery.loader.init_worker_process()
             signals.worker_process_init.send(sender=None)
         else:
+            if celery.conf.worker_pool == "solo":
+                signals.worker_process_init.send(sender=None)
             started()
             signals.worker_ready.send(sender=worker)
     yield

@@ -30,12 +30,11 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import clean
 from rota.sched.handlers.exceptions import NoRetry
-from rota.sched.model.inheritance import CHECKSUM
+from rota.sched.model.inheritance import CHECKSUM, ENVELOPE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-ENVELOPE = "_celery"
 JSON = "application/json"
 _HARMLESS = {"positional", "orders", "headers", "properties", "lifetime"}
 _OWN_HEADERS = {*vars(Context), "task"} - {"timelimit", "ignore_result", "shadow"}

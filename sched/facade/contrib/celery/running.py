@@ -26,6 +26,7 @@ from rota.contrib.celery.sending import SENDER, Sender, Sent
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import clean
+from rota.sched.client import default
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.workers.attempts.handover import NOTHING
 
@@ -43,10 +44,10 @@ _LONGEST_RESULT = 10_000
 
 
 class Runner:
-    """Runs the jobs of one task."""
+    """Runs the jobs of one task. `key` is the argument by which its limit counts."""
 
-    def __init__(self, task: Any) -> None:
-        self._task = task
+    def __init__(self, task: Any, key: str | None) -> None:
+        self._task, self._key = task, key
         self._hostname = default_nodename(None)
 
     @cached_property
@@ -58,6 +59,7 @@ class Runner:
 
     def run(self, ctx: Any, arguments: Mapping[str, Any]) -> Any:
         task, message = self._task, self._read(arguments, ctx.meta)
+        self._check_key(arguments, message)
         queue = ctx._attempt.delivered.queue  # noqa: SLF001 - no part of the public interface
         request = request_of(task, message, ctx.idempotency_key, queue)
         request |= {"hostname": self._hostname, "retries": request.get("retries", 0) + ctx.attempt - 1}
@@ -66,8 +68,10 @@ class Runner:
         if message.lifetime is not None:
             request["expires"] = (ctx.scheduled_for + timedelta(seconds=message.lifetime)).isoformat()
         if (expires := sending.instant(request.get("expires"))) and expires < datetime.now(UTC):
-            ends.revoked(task.app, Request(request), "expired")
-            raise Cancel(ends.EXPIRED)
+            if not _is_redriven(ctx):
+                ends.revoked(task.app, Request(request), "expired")
+                raise Cancel(ends.EXPIRED)
+            request["expires"] = None
         if signals.task_received.receivers:
             self._announce(message, request)
         SENDER.set(sender)  # the variables are this run's own
@@ -102,6 +106,14 @@ class Runner:
     def _read(self, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
         return messages.unpack(arguments, meta, self._task.app.conf.accept_content)
 
+    def _check_key(self, arguments: Mapping[str, Any], message: Message) -> None:
+        given = (*sending.parameters(self._task)[: len(message.args)], *message.kwargs) if self._key else ()
+        if self._key in given and self._key not in arguments:
+            raise NoRetry(
+                f"the task's limit counts by {self._key}, which the job does not show by that name: "
+                f"send the task again with {self._key}=..., as JSON and without compression"
+            )
+
     def _same_run(self, sender: Sender, arguments: Mapping[str, Any], request: Mapping[str, Any]) -> Sent | None:
         """The task's retry, if the next attempt of this run does what it asks for."""
         for sent in sender.own:
@@ -118,7 +130,9 @@ class Runner:
         if state == states.IGNORED:
             return f"ignored: {value}" if str(value) else "ignored"
         if state == states.RETRY:
-            return "retried as another job"
+            return (
+                f"retried as another job: `rota show 'key:{sending.key_of(request['id'])}#2'` finds it while it waits"
+            )
         if state == states.REJECTED:
             if value.requeue and self._task.acks_late:
                 if (last := ctx.last_checkpoint) is None or (isinstance(last, dict) and _REQUEUED in last):
@@ -156,6 +170,11 @@ def request_of(task: Any, message: Message, run: str, queue: str) -> dict[str, A
         "correlation_id": properties.get("correlation_id", task_id),
         "delivery_info": {**route, "priority": properties.get("priority"), "redelivered": False},
     }
+
+
+def _is_redriven(ctx: Any) -> bool:
+    runs = default.clients_of(None).blocking.get(ctx.job_id).runs
+    return any(run["lineage"] and sending.instant(run["scheduled_for"]) == ctx.scheduled_for for run in runs)
 
 
 def _essence(task: Any, message: Message) -> tuple[object, ...]:

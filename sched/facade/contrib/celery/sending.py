@@ -17,10 +17,12 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from celery import current_app
+from celery._state import _get_active_apps
 from rota.contrib.celery import messages
-from rota.contrib.celery.messages import ENVELOPE, name_of
+from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.client import default
+from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
 from rota.sched.timing.schedule import Once, at
 
@@ -47,7 +49,8 @@ class Sent:
     @classmethod
     def of(cls, message: Mapping[str, Any], queue: str) -> Sent:
         headers = message["headers"]
-        task = current_app.tasks.get(headers["task"]) if current_app.finalized or current_app.autofinalize else None
+        celery = sending_app()
+        task = celery.tasks.get(headers["task"]) if celery.finalized or celery.autofinalize else None
         arguments = messages.pack(message, () if task is None else parameters(task))
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
         return cls(
@@ -92,6 +95,13 @@ class Sender:
 SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
 
 
+def sending_app() -> Any:
+    """The app of Celery that uses the transport. In a thread that has not created it, Celery's current app is an empty one."""
+    if current_app.conf.broker_transport:
+        return current_app
+    return next((app for app in list(_get_active_apps()) if "rota." in str(app.conf.broker_transport)), current_app)
+
+
 @lru_cache(maxsize=4096)
 def parameters(task: Any) -> tuple[str, ...]:
     """The names of the arguments that a task takes by position."""
@@ -128,7 +138,7 @@ def submit(sent: Sent, *, repeated: bool = False) -> None:
         sent.call.submit(sent.when, key=key_of(sent.task_id), **sent.options)
         return
     if _is_revoked(sent.task_id):
-        report_revoked(sent.call.args, sent.call.queue, "revoked")
+        report_revoked(sent.call.args, "revoked")
     elif not repeated:
         for key in keys_of(sent.task_id):
             if not sent.call.submit(sent.when, key=key, on_conflict="keep", **sent.options).duplicate:
@@ -172,7 +182,7 @@ def revoke(task_id: str, *, terminate: bool) -> None:
             report_cancelled(view.id, row, "terminated" if done.asked else "revoked")
     if not found:
         with suppress(Conflict):  # the task has just been sent
-            report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, None, "revoked", key_of(task_id))
+            report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, "revoked", key_of(task_id))
             return
         revoke(task_id, terminate=terminate)
 
@@ -186,12 +196,10 @@ def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
                 ENVELOPE: {"headers": {name: value for name, value in headers.items() if name != "compression"}}
             }
         with suppress(Conflict):
-            report_revoked(arguments, row["queue"], reason, f"{REVOKED}:{job_id}")
+            report_revoked(arguments, reason, f"{REVOKED}:{job_id}")
 
 
-def report_revoked(arguments: Mapping[str, Any], queue: str | None, reason: str, key: str | None = None) -> JobRef:
+def report_revoked(arguments: Mapping[str, Any], reason: str, key: str | None = None) -> JobRef:
     """Lets a worker mark a task as revoked. Only a worker has the task's signals, and is sure to have the result backend."""
-    call = Call(
-        REVOKED, {"arguments": arguments, "reason": reason}, queue or name_of(current_app.conf.task_default_queue)
-    )
+    call = Call(REVOKED, {"arguments": arguments, "reason": reason}, name_of(sending_app().conf.task_default_queue))
     return call.submit(key=key, meta=messages.checksum(arguments))

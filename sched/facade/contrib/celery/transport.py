@@ -10,7 +10,6 @@ import uuid
 from functools import cache
 from typing import Any, NoReturn
 
-from celery import current_app
 from kombu import serialization
 from kombu.transport import virtual
 from rota.contrib.celery import sending
@@ -45,7 +44,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             _control(
                 serialization.loads(message["body"], message["content-type"], message["content-encoding"], force=True)
             )
-        elif exchange == current_app.conf.event_exchange:
+        elif exchange == sending.sending_app().conf.event_exchange:
             _drop_events()
         elif (task := in_protocol_2(message)) is None:
             raise UsageError(
@@ -65,7 +64,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
     def _queues(self, exchange: str, key: str) -> list[str]:
         if not exchange:
             return [key]
-        for queue in list(current_app.amqp.queues.values()):  # in a broker, workers would have bound them
+        for queue in list(sending.sending_app().amqp.queues.values()):  # in a broker, workers would have bound them
             queue(self).declare()
         kind = self.typeof(exchange)
         if kind.type == "fanout":

@@ -200,6 +200,7 @@ class LockedJob:
             raise edits.stale(self.id, version, change.version, self.row.changes)
         if change.run_now:
             self._check_overlap(new.when)
+        dropped = edits.dropped_args(self.row.args, change.args)
         plan = self._amended(new)
         revising = bool(self.place.live) and replace(new, when=old.when) != old
         if plan.settled.fire or plan.settled.skipped:
@@ -230,7 +231,7 @@ class LockedJob:
             runs=len(settled.fire),
             skipped=len(settled.skipped),
             run=run,
-            dropped=edits.dropped_args(self.row.args, change.args),
+            dropped=dropped,
         )
 
     def _check_update(self, new: Definition, change: Update) -> Steps[None]:
