@@ -78,13 +78,12 @@ def listing(first: Callable[Concatenate[Any, P], Listing[T]]) -> _List[P, T]:
 class Base:
     """The store and the settings of a client."""
 
-    brief = False
-    """Whether lists leave out large arguments. Set it for a screen, which collects many rows."""
-
     def __init__(self, store: Store, name: str | None = None, timeout: Duration = PATIENCE) -> None:
         if name is not None:
             check_text(name, "name", requests.SCOPE_LIMIT)
         self.store = store
+        self.brief = False
+        """Whether lists leave out large arguments. Set it for a screen, which collects many rows."""
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
         self._ends: PerProcess[Watcher] = PerProcess(getattr(store, "end_watcher", Watcher))

@@ -142,7 +142,8 @@ class Depths:
             q.probe = "none" if proven else q.probe
             if depth is not None and not q.believes(depth, proven=proven or not probing):
                 q.known, q.doubted = False, q.doubted or time.monotonic()
-                if probing and q.probe == "none" and (depth.known or q.silent):  # a slow leader mostly answers soon
+                # A slow leader mostly answers soon. New messages may be on their way, and a probe behind them would count as one.
+                if probing and q.probe == "none" and (q.silent or (depth.known and not q.since)):
                     q.probe = "sent"
                     probing.probe(work_queue(name), q.probed)
                 continue

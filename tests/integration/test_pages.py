@@ -270,7 +270,7 @@ def test_a_shell_loads_the_settings_of_the_units(folder, owner_url, broker_url):
 
 
 def test_the_commands_for_rabbitmqctl_run(folder, node, owner_url, monkeypatch):
-    create, delete = skipped("docs/guides/broker.md")
+    create, _, delete = skipped("docs/guides/broker.md")
     for name, value in {**node._environment(node._load()["ports"]), "ROTA_STORE": owner_url}.items():
         monkeypatch.setenv(name, value)
     shell, port = Shell(folder), node.port("amqp")

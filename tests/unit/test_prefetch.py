@@ -42,7 +42,7 @@ class Bench:
     """A Prefetch with a recording consumer and a fake pipeline."""
 
     def __init__(self):
-        self.calls = []
+        self.calls, self.held = [], 0
         self.trust = SimpleNamespace(valid=True, left=9.0)
         self.pipeline = SimpleNamespace(
             waiting=0,

@@ -70,6 +70,25 @@ async def test_a_queue_without_a_leader_is_unknown_until_it_confirms_a_probe(mon
     assert (depths.empty, depths.closed, len(broker.probes)) == (["mail"], set(), 1)
 
 
+async def test_no_probe_follows_messages_that_are_still_on_their_way(monkeypatch):
+    probes = []
+
+    class Empty:
+        async def depths(self, queues):
+            return [Depth(0, 0) for _ in queues]
+
+        def probe(self, queue, _done):
+            probes.append(queue)
+
+    depths = Depths(pause=0)
+    depths.know({"mail": 5})
+    depths.published("mail")
+    for seconds, expected in ((3600.0, []), (0.0, ["rota.q.mail"])):
+        monkeypatch.setattr(queue_depths, "SILENT_SECONDS", seconds)
+        await depths.refresh(Empty())
+        assert probes == expected
+
+
 async def test_an_invalid_queue_name_is_logged_once(caplog):
     depths = Depths(pause=0)
     for _ in range(2):
