@@ -50,6 +50,8 @@ def check_json(value: object, path: str, depth: int = 0) -> None:
             check_json(item, f"{path}[{n}]", depth + 1)
     elif isinstance(value, dict):
         for key, item in value.items():
+            if depth < _DEEPEST and type(key) is str and is_simple(key) and is_simple(item):
+                continue
             if not isinstance(key, str):
                 raise UsageError(f"{path} has the key {quoted(key)}: keys of JSON objects are text, use str(...)")
             check_storable(key, f"a key of {path}")

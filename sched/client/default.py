@@ -133,6 +133,11 @@ async def asubmit(call: Call, when: When, connection: object | None, options: An
     return await clients_of(call.app).awaited.submit(call, when, connection=connection, **options)
 
 
+def is_direct(call: Call) -> bool:
+    """Whether the default client takes a call, and no run or framework."""
+    return _way(call, None) is None
+
+
 def _way(call: Call, connection: object | None) -> Context | _Framework | None:
     """What takes the job in place of the default client."""
     if connection is not None:

@@ -4,6 +4,7 @@ import asyncio
 import math
 import os
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -17,10 +18,11 @@ from kombu import Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import OperationalError
 from rota import Call, Each, Limit, Unreachable, UsageError
-from rota.contrib.celery import adopt, messages
-from rota.sched.client import default
+from rota.contrib.celery import adopt, messages, together
 from rota.testing import Sandbox
 from sqlalchemy import text
+
+from tests.waiting import BOUND, until
 
 
 @pytest.fixture
@@ -185,15 +187,15 @@ def test_a_delay_can_last_for_months(celery, start):
 
 
 def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(celery, start, monkeypatch):
-    box, submit, failures = start(), default.submit, [Unreachable("the answer is lost")]
+    box, submit, failures = start(), together.plans.submitting, [Unreachable("the answer is lost")]
 
     def lose_answer(*args):
-        ref = submit(*args)
+        ref = yield from submit(*args)
         if failures:
             raise failures.pop()
         return ref
 
-    monkeypatch.setattr(default, "submit", lose_answer)
+    monkeypatch.setattr(together.plans, "submitting", lose_answer)
     for runs in (3, 1):
         for _ in range(runs):
             celery.note.apply_async(task_id="same")
@@ -530,3 +532,23 @@ def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(ce
 def test_the_concurrency_is_that_of_celery(celery, given, expected):
     celery.conf.worker_concurrency = given
     assert adopt(celery).defaults["concurrency"] == expected
+
+
+def test_threads_share_commits_and_one_taken_id_hinders_no_other_task(celery, start, monkeypatch):
+    box, sizes, real = start(), [], together.plans.submitting
+    line = together._lines.get()
+    monkeypatch.setattr(together, "SHARE_SECONDS", BOUND)
+    monkeypatch.setattr(together, "plans", mock.Mock(submitting=lambda *a: sizes.append(len(a[1])) or real(*a)))
+    monkeypatch.setattr("rota.contrib.celery.sending._get_active_apps", lambda: [celery])
+    for ids in ("abc", "cde"):
+        line.busy = True
+        with ThreadPoolExecutor(3) as pool:
+            sent = [pool.submit(celery.note.apply_async, [name], task_id=name, countdown=9) for name in ids]
+            until(lambda: len(line.waiting) == 3)
+            with line.ended:
+                line.busy = False
+                line.ended.notify_all()
+        assert [each.result().id for each in sent] == list(ids)
+    assert sizes == [3, 3]
+    box.advance("1m")
+    assert sorted(args[0] for args, _ in celery.calls) == list("abccde")

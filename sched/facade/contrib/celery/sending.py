@@ -18,12 +18,13 @@ from typing import TYPE_CHECKING, Any
 
 from celery import current_app
 from celery._state import _get_active_apps
-from rota.contrib.celery import messages
+from rota.contrib.celery import messages, together
 from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import Conflict, NotFound
 from rota.sched.client import default
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
+from rota.sched.model.request import new_job
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
@@ -134,8 +135,11 @@ def submit(sent: Sent, *, repeated: bool = False) -> None:
 
     repeated: the sender runs for a second time. A taken id is then that of a step of a chain or chord, which it has sent before.
     """
+    options = {"key": key_of(sent.task_id), **sent.options}
+    if default.is_direct(sent.call) and together.store(new_job(sent.call, sent.when, **options)):
+        return
     with suppress(Conflict):
-        sent.call.submit(sent.when, key=key_of(sent.task_id), **sent.options)
+        sent.call.submit(sent.when, **options)
         return
     if _is_revoked(sent.task_id):
         report_revoked(sent.call.args, "revoked")

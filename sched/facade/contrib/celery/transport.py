@@ -38,6 +38,8 @@ _LEFT_OUT = ("delivery_info", "delivery_mode", "expiration", "stamped_headers")
 
 
 class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
+    _bound: list[Any] | None = None
+
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         """Stores a task's job for each queue of its route, or carries out a revoke. Raises UsageError for anything else."""
         if exchange.endswith(".pidbox"):
@@ -64,8 +66,10 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
     def _queues(self, exchange: str, key: str) -> list[str]:
         if not exchange:
             return [key]
-        for queue in list(sending.sending_app().amqp.queues.values()):  # in a broker, workers would have bound them
-            queue(self).declare()
+        if (queues := list(sending.sending_app().amqp.queues.values())) != self._bound:
+            for queue in queues:  # in a broker, workers would have bound them
+                queue(self).declare()
+            self._bound = queues
         kind = self.typeof(exchange)
         if kind.type == "fanout":
             raise UsageError(
