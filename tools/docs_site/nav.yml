@@ -28,6 +28,7 @@ nav:
           - docs/examples/shop/README.md
           - docs/examples/bank/README.md
           - docs/examples/tickets/README.md
+          - docs/examples/invoices/README.md
       - Run Rota:
           - docs/guides/operating.md
           - docs/guides/console.md
