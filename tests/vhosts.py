@@ -90,6 +90,8 @@ class Vhosts:
         if not self._ladder_is_empty(name):  # the second look finds a message that was between two rungs
             return False
         found = self._definitions(name)
+        listed = self._management.request("GET", f"/api/exchanges/{name}?disable_stats=true", seconds=BOUND)
+        found["exchanges"] += [each for each in listed if each["name"].endswith("store")]  # RabbitMQ 4 exports no marks
         for kind in ("queues", "exchanges"):
             for extra in {each["name"] for each in found[kind]} - {each["name"] for each in self._shared[kind]}:
                 self._management.delete(f"/api/{kind}/{name}/{quote(extra, safe='')}")
