@@ -130,9 +130,7 @@ class Runner:
         if state == states.IGNORED:
             return f"ignored: {value}" if str(value) else "ignored"
         if state == states.RETRY:
-            return (
-                f"retried as another job: `rota show 'key:{sending.key_of(request['id'])}#2'` finds it while it waits"
-            )
+            return f"retried as another job, with the key {sending.key_of(request['id'])} or that key and #2"
         if state == states.REJECTED:
             if value.requeue and self._task.acks_late:
                 if (last := ctx.last_checkpoint) is None or (isinstance(last, dict) and _REQUEUED in last):
