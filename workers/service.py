@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.apps.several_apps import picker, queues_of, rows_of
 from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable, UsageError
 from rota.sched.base.weights import parse_queues
-from rota.sched.broker import open_broker
+from rota.sched.broker import name_of, open_broker
 from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
@@ -43,6 +43,7 @@ from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.store import open_store
 from rota.sched.store.optional import OnDead, lacks
+from rota.sched.store.values import OtherBroker
 from rota.workers.commits.connection_pools import Pools
 from rota.workers.pipeline import Pipeline
 from rota.workers.prefetch import Prefetch
@@ -83,7 +84,7 @@ def run_worker(
     parent: the link to the process that serves this worker's metrics, and replaces it at its limits.
 
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
-    another store. Later, the worker waits until both are usable again.
+    another store. Later, the worker waits until both are usable again. Raises OtherBroker if live members use another broker.
     """
     for each in app.apps:
         default.use_store(settings.store, each)
@@ -190,7 +191,8 @@ class Worker:
         self._stats = Stats()
         self._metrics = self._open_metrics() if settings.metrics else None
         self._isolated = Isolated(settings, prepare, self._metrics)
-        broker = open_broker(settings.broker, settings.namespace)
+        broker = open_broker(settings.broker, settings.namespace, store=settings.store, lease=settings.lease)
+        self._broker = name_of(broker)
         self._publisher = broker.publisher("rota worker publish")
         self._consumer = broker.consumer("rota worker consume", self._broker_up)
         self._cancel_requested = asyncio.Event()
@@ -297,6 +299,8 @@ class Worker:
     async def _try_membership(self, stop: asyncio.Event) -> None:
         try:
             await self._membership(stop)
+        except OtherBroker:
+            raise
         except Superseded as error:
             self._stats.superseded("begin")
             log.warning("%s; joining under a new id", error)
@@ -306,7 +310,7 @@ class Worker:
     async def _membership(self, stop: asyncio.Event) -> None:
         """Runs one membership, until the process stops or a scheduler declares the member dead."""
         store, settings = self._store, self._settings
-        member, trust = await join(store, self._begin_link, "worker", settings.lease)
+        member, trust = await join(store, self._begin_link, "worker", settings.lease, self._broker)
         await self._declare(member)
         await self._pardon()
         self._stats.rejoin()

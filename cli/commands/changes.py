@@ -140,7 +140,7 @@ def pause(client: Client, **which: Any) -> None:
     """Pause jobs or a queue.
 
     Nothing new starts until you resume them. That includes retries, and runs that a limit holds. Attempts that have begun continue,
-    and so does a first attempt that RabbitMQ already has.
+    and so does a first attempt that the broker already has.
     """
     _pause_or_resume("pause", client, **which)
 

@@ -15,6 +15,7 @@ from rota.cli.common import command
 from rota.cli.options import BROKER, STORE, argument, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
+from rota.sched.broker.choice import need_amqp
 from rota.sched.broker.topology import EVENTS, event_keys
 from rota.sched.store.common.doctor import waiting_text
 
@@ -57,6 +58,8 @@ def events(
     """
     if on + off + follow > 1 or ((queue or handler) and not follow):
         raise UsageError("give only one of --on, --off and --follow, and --queue and --handler only with --follow")
+    if on or follow:
+        need_amqp(common.settings(**links).broker, "events")
     with common.client(store) as client:
         view = client.run(client.store.events())
         if not view.types:

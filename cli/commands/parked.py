@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING, Any
 import typer
 from rota.cli import common
 from rota.cli.common import add_group, command
-from rota.cli.options import BROKER, count, flag, several, text
+from rota.cli.options import BROKER, STORE, count, flag, several, text
 from rota.cli.render import output
 from rota.sched.base.errors import Refused, UsageError
-from rota.sched.broker import parked
+from rota.sched.broker import open_broker, parked
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from rota.sched.broker.parked import Parked
-    from rota.sched.broker.rabbitmq import Publisher
+    from rota.sched.broker.protocol import Publisher
 
 group = add_group("parked", "List, replay or drop messages that Rota could not use.")
 CHOSEN = {
@@ -27,6 +27,7 @@ CHOSEN = {
     "reason": text("Only messages with this text in their reason.", "TEXT"),
     "everything": flag("--all", "Select all parked messages."),
     **BROKER,
+    **STORE,
 }
 
 
@@ -37,6 +38,7 @@ CHOSEN = {
         "limit": count("The most messages to list. Default: 100."),
         "body": flag("--body", "Also print the bodies, which may contain personal data."),
         **BROKER,
+        **STORE,
     },
     group=group,
 )
@@ -113,10 +115,8 @@ async def _messages(
     links: dict[str, Any],
 ) -> AsyncIterator[tuple[Publisher, AsyncIterator[tuple[Parked, Callable[[], None]]]]]:
     """Opens a connection. Returns it with the parked messages, each with a function that removes it."""
-    from rota.sched.broker.rabbitmq import Publisher  # noqa: PLC0415 - loads the driver
-
     settings = common.settings("broker", **links)
-    publisher = Publisher(settings.broker, "rota parked", namespace=settings.namespace)
+    publisher = open_broker(settings.broker, settings.namespace, store=settings.store).publisher("rota parked")
     await publisher.start(10)
     try:
         async with aclosing(parked.parked(publisher)) as messages:

@@ -13,20 +13,16 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
-from rota.sched.base.errors import Unreachable, UsageError
+from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import Delivery, Depth, Outgoing, Publish, notify
 from rota.sched.broker.protocol import Publisher
 from rota.sched.broker.topology import (
-    COMMAND_QUEUE,
-    COMMANDS,
     DEAD,
     DELAY_PREFIX,
-    EXCHANGES,
-    JOBS,
     PARKED,
-    RUNGS,
-    SUBMIT,
     Queue,
+    check_exchange,
+    destination,
     shared_topology,
     work_queue,
 )
@@ -42,6 +38,8 @@ _places: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, Place]] = WeakKe
 
 
 class LocalBroker:
+    name = "the memory of one process"
+
     def __init__(self, url: str, namespace: str = "") -> None:
         self._name = f"{url} {namespace}"
 
@@ -87,18 +85,13 @@ class Place:
 
     def route(self, message: Outgoing) -> bool:
         """Moves a message to its queue, or to the delay ladder. Returns False if no queue takes it."""
-        exchange, key = message.exchange, message.routing_key
-        if exchange.startswith(DELAY_PREFIX):
-            *digits, queue = key.split(".", RUNGS)
-            asyncio.get_running_loop().call_later(int("".join(digits), 2), self._arrive, queue, message)
+        queue, delay = destination(message.exchange, message.routing_key)
+        if queue is not None and delay:
+            asyncio.get_running_loop().call_later(delay, self._arrive, queue, message)
             return True
-        if exchange == SUBMIT:
-            return self.put(COMMAND_QUEUE if key in COMMANDS else PARKED, message)
-        if exchange in {JOBS, ""}:
-            return self.put(key, message)
-        for _, name, on_message in [each for each in self.subscribers if each[1] == exchange and each[0].up]:
+        for _, name, on_message in [each for each in self.subscribers if each[1] == message.exchange and each[0].up]:
             notify(on_message, Delivery(0, 0, name, message.body, Message(message, None), redelivered=False))
-        return self.put(exchange, message) if exchange in {DEAD, PARKED} else False
+        return queue is not None and self.put(queue, message)
 
     def _arrive(self, queue: str, message: Outgoing) -> None:
         """A message leaves the delay ladder."""
@@ -194,8 +187,7 @@ class LocalPublisher(LocalLink, Publisher):
     _in_flight = 0
 
     def publish(self, message: Outgoing, done: Callable[[Publish], None]) -> None:
-        if message.exchange not in EXCHANGES:
-            raise UsageError(f"{message!r} cannot be sent: this is not an exchange of Rota")
+        check_exchange(message)
         self._in_flight += 1
         asyncio.get_running_loop().call_soon(self._publish, message, done)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import enum
 import logging
 from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -99,6 +99,16 @@ class Delivery:
 
     def __repr__(self) -> str:
         return f"Delivery(tag {self.tag}, epoch {self.epoch}, {self.queue!r}, {len(self.body)} bytes)"
+
+
+class Got(NamedTuple):
+    """A message that was fetched from a queue, with the exchange and routing key under which it arrived there."""
+
+    tag: int
+    properties: Properties
+    body: bytes
+    exchange: str
+    routing_key: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from rota.sched.base.durations import rfc3339
 from rota.sched.base.errors import Refused, Unreachable
 from rota.sched.base.sizes import body_limit
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing, Publish
+from rota.sched.broker.protocol import Browsing
 from rota.sched.broker.topology import (
     COMMAND_QUEUE,
     COMMANDS,
@@ -33,10 +34,8 @@ from rota.sched.broker.topology import (
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping
 
-    from rota.sched.broker.messages import Delivery, Properties
-    from rota.sched.broker.protocol import Consumer, Publisher
-    from rota.sched.broker.rabbitmq.channel import Got
-    from rota.sched.broker.rabbitmq.link import BrokerLink
+    from rota.sched.broker.messages import Delivery, Got, Properties
+    from rota.sched.broker.protocol import Consumer, Link, Publisher
 
 log = logging.getLogger(__name__)
 
@@ -165,8 +164,10 @@ class Parked:
         return {f.name: getattr(self, f.name) for f in fields(self) if f.name != "got"}
 
 
-async def parked(link: BrokerLink) -> AsyncGenerator[tuple[Parked, Callable[[], None]], None]:
-    """Yields all parked messages, the oldest first, as `BrokerLink.first` does."""
+async def parked(link: Link) -> AsyncGenerator[tuple[Parked, Callable[[], None]], None]:
+    """Yields all parked messages, the oldest first, as `Browsing.first` does."""
+    if not isinstance(link, Browsing):
+        raise Refused("this broker cannot list its messages: set ROTA_BROKER as for the schedulers")
     depth = await link.passive(PARKED)  # a limit, because replayed messages may be parked again meanwhile
     if depth and not depth.known:
         raise Unreachable(f"the queue {PARKED} does not answer: see `rabbitmqctl list_unresponsive_queues`")

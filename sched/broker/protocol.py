@@ -13,13 +13,14 @@ Messages may arrive twice and in any order. If a message is lost all the same, a
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 
-    from rota.sched.base.errors import Refused
-    from rota.sched.broker.messages import Delivery, Depth, Outgoing, Publish
+    from rota.sched.base.check import Check
+    from rota.sched.base.errors import Refused, RotaError
+    from rota.sched.broker.messages import Delivery, Depth, Got, Outgoing, Publish
     from rota.sched.broker.topology import Topology
 
     OnUp = Callable[[], Awaitable[None]]
@@ -81,6 +82,17 @@ class Reporting(Protocol):
 
     def problems(self) -> dict[str, str]:
         """Returns the cause of each current problem, by its code in the status. Any thread may call this."""
+
+
+@runtime_checkable
+class Browsing(Protocol):
+    """An optional part of a link, which `rota parked` needs."""
+
+    def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
+        """Yields the first messages of a queue, each with a function that removes it. May raise NotFound for a missing queue.
+
+        The other messages are in their places when the iteration has ended, even if this process dies.
+        """
 
 
 @runtime_checkable
@@ -158,3 +170,20 @@ class Broker(Protocol):
 
     def consumer(self, name: str, on_up: OnUp | None = None) -> Consumer:
         """A new connection for consuming."""
+
+
+@runtime_checkable
+class Examined(Protocol):
+    """An optional part of a broker, with its own checks for `rota doctor`. `link` is one of its publishers, which is up."""
+
+    async def take_over(self, link: Any, store: str) -> None:
+        """Makes the broker belong to the store with this id."""
+
+    def checks(self, link: Any, common: AsyncIterator[Check]) -> AsyncIterator[Check]:
+        """Yields its own checks, and those that are `common` to all brokers."""
+
+    def rules(self, management: str, ack_timeout: float) -> Iterator[Check]:
+        """Yields the checks that need no link. The arguments are settings."""
+
+    def remedy(self, error: RotaError) -> str | None:
+        """Returns advice, unless the error has some."""

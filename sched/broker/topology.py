@@ -28,9 +28,13 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
+
+if TYPE_CHECKING:
+    from rota.sched.broker.messages import Outgoing
 
 OWN = "rota."
 """The prefix of all names of Rota's exchanges and queues."""
@@ -140,6 +144,20 @@ def delayed_queue(key: str) -> str | None:
     """Returns Rota's name of the queue in a routing key of the delay ladder. None for any other key."""
     digits = key.split(".", RUNGS)
     return queue_of(digits[-1]) if len(digits) == RUNGS + 1 else None
+
+
+def destination(exchange: str, key: str) -> tuple[str | None, int]:
+    """Returns the queue to which the bindings lead a message, if any, and its delay. For a broker that has no exchanges."""
+    if exchange.startswith(DELAY_PREFIX):
+        *digits, queue = key.split(".", RUNGS)
+        return queue, int("".join(digits), 2)
+    command = COMMAND_QUEUE if key in COMMANDS else PARKED
+    return {JOBS: key, "": key, SUBMIT: command, DEAD: DEAD, PARKED: PARKED}.get(exchange), 0
+
+
+def check_exchange(message: Outgoing) -> None:
+    if message.exchange not in EXCHANGES:
+        raise UsageError(f"{message!r} cannot be sent: this is not an exchange of Rota")
 
 
 def rung(k: int) -> str:

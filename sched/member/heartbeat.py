@@ -16,13 +16,14 @@ import sys
 import threading
 import time
 import traceback
+from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError
 from rota.sched.base.version import __version__
 from rota.sched.member.lifecycle import end_at_once
-from rota.sched.store.values import NewMember
+from rota.sched.store.values import NewMember, OtherBroker
 from rota.sched.timing.zones import zone_source
 
 if TYPE_CHECKING:
@@ -100,10 +101,21 @@ class Trust:
         return self._until - now()
 
 
-async def join(store: Store, link: AsyncLink, kind: MemberKind, lease: float) -> tuple[int, Trust]:
-    """Registers this process as a new member. Returns its id and its lease."""
+async def join(
+    store: Store, link: AsyncLink, kind: MemberKind, lease: float, broker: str | None = None
+) -> tuple[int, Trust]:
+    """Registers this process as a new member. Returns its id and its lease. Raises OtherBroker."""
     trust, sent = Trust(lease), now()
-    member = await link.run(store.join(NewMember(kind, socket.gethostname(), os.getpid(), __version__, lease)))
+    new = NewMember(kind, socket.gethostname(), os.getpid(), __version__, lease, broker)
+    try:
+        member = await link.run(store.join(new))
+    except OtherBroker as error:
+        if not error.wait:
+            raise
+        # After an outage of the store, all members look silent.
+        log.warning("silent members use another broker: waiting %g s for a heartbeat of theirs", error.wait)
+        await asyncio.sleep(error.wait)
+        sent, member = now(), await link.run(store.join(replace(new, waited=True)))
     trust.renewed(sent)
     return member, trust
 

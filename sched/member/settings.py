@@ -15,6 +15,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
 from rota.sched.base.sizes import ARGS_LIMIT, checked_limit, parse_size
 from rota.sched.base.weights import parse_queues
+from rota.sched.broker.choice import CHOICES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -54,7 +55,7 @@ class Settings:
     store: str = field(default="", repr=False)
     """URL of the store, such as `postgresql://app:secret@127.0.0.1:5432/app`."""
     broker: str = field(default="", repr=False)
-    """URL of RabbitMQ, such as `amqp://rota:secret@127.0.0.1:5672/vhost`. `amqps://` uses TLS."""
+    """URL of RabbitMQ, such as `amqp://rota:secret@127.0.0.1:5672/vhost`. `amqps://` uses TLS. Or `store`, for Postgres alone."""
     broker_password: str = field(default="", repr=False)
     """Password for a broker URL that names only a user, such as `amqp://rota@mq/`. Needs no escaping. Postgres has `PGPASSWORD`."""
     namespace: str = ""
@@ -204,7 +205,7 @@ class Settings:
 
 _EXAMPLES = {
     "store": "postgresql://app:secret@127.0.0.1:5432/app, or start `rota dev` in this folder",
-    "broker": "amqp://rota:secret@127.0.0.1:5672/",
+    "broker": CHOICES,
     "app": "billing:app",
 }
 

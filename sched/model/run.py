@@ -35,6 +35,7 @@ STEP_SECONDS = 5
 LOST_MESSAGES = {
     "adopt": "its scheduler was lost before the broker had confirmed the message",
     "missing": "its message has not reached a worker",
+    "moved": "its message has stayed in the former broker",
     "given up": "the broker has lost or rejected its message",
 }
 """Why a run that waits for a worker is published again."""

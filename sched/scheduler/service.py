@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import RotaError, Superseded
 from rota.sched.base.ids import NAME, new_job_id
-from rota.sched.broker import open_broker
+from rota.sched.broker import name_of, open_broker
 from rota.sched.broker.messages import Outgoing
 from rota.sched.broker.topology import COMMAND_QUEUE, CONTROL, DEAD, entrance, work_queue
 from rota.sched.gateway.events import publish_events
@@ -35,7 +35,7 @@ from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
 from rota.sched.store.optional import Needs, lacks
-from rota.sched.store.values import Swept
+from rota.sched.store.values import OtherBroker, Swept
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -63,7 +63,7 @@ def run_scheduler(settings: Settings) -> int:
     """Runs a scheduler until SIGTERM or SIGINT, then drains it. Returns the exit code.
 
     At the start, raises Unreachable or NotMigrated if the store is not usable, and ForeignVhost if the broker's vhost belongs to
-    another store. Later, the scheduler waits until both are usable again.
+    another store. Later, the scheduler waits until both are usable again. Raises OtherBroker if live members use another broker.
     """
 
     async def run() -> None:
@@ -86,7 +86,8 @@ class Scheduler:
         if settings.metrics:
             collector = monitor.Collector(self._stats, "scheduler")
             monitor.open_port(settings.metrics, collector, lambda: monitor.health(self._stats))
-        broker = open_broker(settings.broker, settings.namespace)
+        broker = open_broker(settings.broker, settings.namespace, store=settings.store, lease=settings.lease)
+        self._broker = name_of(broker)
         self._publisher = broker.publisher("rota scheduler publish", self._broker_up)
         self._consumer = broker.consumer("rota scheduler consume", self._consumer_up)
         self._old_queue = OldQueue(
@@ -127,6 +128,8 @@ class Scheduler:
     async def _try_membership(self, stop: asyncio.Event) -> None:
         try:
             await self._membership(stop)
+        except OtherBroker:
+            raise
         except Superseded as error:
             self._stats.superseded("claim")
             log.warning("%s; joining under a new id", error)
@@ -140,7 +143,7 @@ class Scheduler:
         """Runs one membership, from joining to leaving."""
         store, settings = self._store, self._settings
         await self._leave()
-        member, trust = await join(store, self._link, "scheduler", settings.lease)
+        member, trust = await join(store, self._link, "scheduler", settings.lease, self._broker)
         self._member = member
         self._stats.rejoin()
         log.info("scheduler %s joined", member)
@@ -228,10 +231,15 @@ class Scheduler:
 
     async def _sweep(self) -> None:
         """Finds dead members, and the runs that lost their worker or their message."""
-        txn = self._store.sweep(self._settings.lease, self._depths.empty, self._settings.reconcile_after)
-        done = await tolerant(log, "sweep", self._link.run(txn))
-        if done is None or done == Swept():
-            return
+        while True:
+            txn = self._store.sweep(self._settings.lease, self._depths.empty, self._settings.reconcile_after)
+            done = await tolerant(log, "sweep", self._link.run(txn)) or Swept()
+            if done != Swept():
+                self._swept(done)
+            if not done.adopted:  # a sweep takes only a portion, and a change of the broker leaves many
+                return
+
+    def _swept(self, done: Swept) -> None:
         log.warning(
             "sweep: dead members %s; runs: %s requeued, %s adopted, %s without a message, %s cancelled, %s expired, %s dead",
             done.dead_members,

@@ -23,7 +23,7 @@ DEGRADED = {
     "no_scheduler": ("no scheduler is running, so no job starts", "start one with `rota scheduler`"),
     "no_worker": ("no worker is running, so nothing is executed", "start one with `rota worker`"),
     "lease": ("a member cannot reach the store and has stopped starting and publishing runs", "read its log"),
-    "broker": ("a member has no connection to RabbitMQ, so due jobs wait in the store", "check RabbitMQ"),
+    "broker": ("a member cannot use the broker, so due jobs wait in the store", "run `rota doctor`"),
     "foreign_vhost": (
         "the broker's vhost belongs to another Rota store",
         "run `rota doctor` to see whose it is and what to do",
@@ -109,6 +109,7 @@ class StatusView:
     hour: the last hour, minute by minute (`rota.sched.model.metrics.last_hour`).
     history: how long a day is kept (`keep_s`), the `oldest` day, and the days that are `late`.
     causes: what a member has said about a code in `degraded`.
+    broker: the broker that the latest member has used. Only a Postgres store knows it.
     """
 
     now: str
@@ -132,6 +133,7 @@ class StatusView:
     hour: list[Row] = field(default_factory=list)
     history: Row = field(default_factory=dict)
     causes: dict[str, str] = field(default_factory=dict)
+    broker: str | None = None
 
     def problem(self, code: str) -> tuple[str, str]:
         """The meaning of a code in `degraded`, with its cause if a member has named one, and the remedy."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from rota.sched.base.errors import Refused
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -14,13 +16,25 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class NewMember:
-    """A process that wants to join. `lease` is in seconds."""
+    """A process that wants to join. `lease` is in seconds.
+
+    broker: the name of its broker, if it has one.
+    waited: it has given the silent members of another broker a lease to show that they are alive.
+    """
 
     kind: MemberKind
     host: str
     pid: int
     version: str
     lease: float = 15.0
+    broker: str | None = None
+    waited: bool = False
+
+
+class OtherBroker(Refused):
+    """Members use another broker than the process that wants to join. `wait`: they are all silent, and this is their lease."""
+
+    wait = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +76,7 @@ class Swept:
     """The members that a sweep declared dead, and how many runs it moved.
 
     - `requeued`: runs that lost their worker and wait again.
-    - `adopted`: runs whose scheduler died before the broker confirmed them. They are published again.
+    - `adopted`: runs whose scheduler died before the broker confirmed them, or whose message is in a former broker. They are published again.
     - `missing`: runs whose message seems lost. They are published again.
     - `cancelled`: runs that lost their worker after a cancel request.
     - `expired`: runs that did not begin in time.
@@ -83,7 +97,7 @@ class Swept:
         return cls(
             dead_members,
             requeued=moves.get("lose", 0),
-            adopted=moves.get("adopt", 0),
+            adopted=moves.get("adopt", 0) + moves.get("moved", 0),
             missing=moves.get("missing", 0),
             cancelled=moves.get("cancel", 0),
             expired=moves.get("expire", 0),

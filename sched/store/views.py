@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass, field
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NotRequired, TypedDict, get_args
 
+from rota.sched.base.check import Check as Check  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.dead import EXACT, cause_of, numbered
 from rota.sched.model.filters import Selection, by_position
 from rota.sched.model.limits.held import waits_for_resume
@@ -235,25 +236,6 @@ class Page(NamedTuple):
     rows: list[Row]
     after: str | None = None
     since: str | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Check:
-    """One result of `rota doctor`. A remedy is dropped if the state is ok. `figures` are for scripts."""
-
-    name: str
-    state: Literal["ok", "warning", "failed"]
-    text: str
-    remedy: str = ""
-    figures: Any = None
-
-    def __post_init__(self) -> None:
-        if self.state == "ok":
-            object.__setattr__(self, "remedy", "")
-
-    def to_json(self) -> Row:
-        """The keys are name, state, text, remedy and figures. `told` is the deprecated name of `text`."""
-        return {**asdict(self), "told": self.text}
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ def set_policy(management, broker_url, pattern, **definition):
 
 
 def test_dlq_01_undeliverable_dead_letters_are_reported_and_arrive_later(make_rabbitmq, store_url, tmp_path):
-    """Without `leads_somewhere(publisher, DEAD)` in `_broker_checks` (cli/commands/doctor/broker.py), doctor does not report them. Without
+    """Without `leads_somewhere(publisher, DEAD)` in `_broker_checks` (sched/broker/rabbitmq/checkup.py), doctor does not report them. Without
     `publisher.declare()` there, they do not arrive.
     """
     # By default, the broker retries undeliverable dead letters only every three minutes.

@@ -1,4 +1,4 @@
-"""`rota doctor` checks the store, the members, and the clocks and time zone rules of their hosts. `broker.py` checks RabbitMQ."""
+"""`rota doctor` checks the store, the members, and the clocks and time zone rules of their hosts. `broker.py` checks the broker."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 from rota.cli import common
+from rota.cli.commands.doctor.broker import check_broker
 from rota.cli.common import command
 from rota.cli.options import BROKER, STORE, flag
 from rota.cli.render import output
@@ -82,10 +83,8 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
     fix_fence: raise the store's sequence above all known dispatch numbers and fences.
     take_broker: transfer the broker's vhost to this store.
     """
-    from rota.cli.commands.doctor.broker import check_broker  # noqa: PLC0415 - loads the driver
-
     store = open_store(settings.store)
-    identity, queues, members = None, [], []
+    identity, in_use, queues, members = None, None, [], []
     zone_check = zones([], datetime.now(UTC).year)
     with closing(store.link("doctor")) as link:
         try:
@@ -96,12 +95,13 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             pass  # the store's own checkup below reports the reason
         else:
             queues = [row["name"] for row in status.queues]
+            in_use = status.broker if any(each["state"] == "live" for each in status.members) else None
             now = datetime.fromisoformat(status.now)
             offset = clock_offset(now.timestamp(), before, time.time())
             zone_check = zones(status.members, now.year)
             members = [clocks(status.members, offset), *_members(status)]
         broker, highest = asyncio.run(
-            check_broker(settings, identity, filter(NAME.fullmatch, queues), take=take_broker)
+            check_broker(settings, identity, filter(NAME.fullmatch, queues), take=take_broker, in_use=in_use)
         )
         try:
             own = link.run(store.checkup(highest, renumber=fix_fence))

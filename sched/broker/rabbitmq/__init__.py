@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.urls import parse_broker
+from rota.sched.broker.rabbitmq.checkup import Checkup
 from rota.sched.broker.rabbitmq.consumer import Consumer
 from rota.sched.broker.rabbitmq.publisher import Publisher
 
@@ -17,11 +18,13 @@ if TYPE_CHECKING:
 __all__ = ["Consumer", "Publisher", "RabbitMQ"]
 
 
-class RabbitMQ:
+class RabbitMQ(Checkup):
     """A vhost of RabbitMQ, or a namespace in it. Raises UsageError if the URL is invalid."""
 
     def __init__(self, url: str, namespace: str = "") -> None:
-        parse_broker(url, namespace)
+        self.address = parse_broker(url, namespace)
+        # One cluster can have many host names, so they do not count.
+        self.name = f"RabbitMQ (vhost {self.address.vhost!r}{f', namespace {namespace}' if namespace else ''})"
         self._url = url
         self._namespace = namespace
 

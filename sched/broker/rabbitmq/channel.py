@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from pika import exceptions, spec
 from rota.sched.base.errors import RotaError, Unreachable
-from rota.sched.broker.messages import PROBE, Publish
+from rota.sched.broker.messages import PROBE, Got, Publish
 from rota.sched.broker.rabbitmq.connection import describe, guarded
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pika.channel import Channel
-    from rota.sched.broker.messages import Properties
     from rota.sched.broker.rabbitmq.connection import Wire
 
 CALL_TIMEOUT = 30.0
@@ -31,16 +30,6 @@ class ChannelGone(RotaError):  # noqa: N818 - named like its relatives in rota.s
     def __init__(self, reply_code: int, reason: str) -> None:
         super().__init__(reason)
         self.reply_code = reply_code
-
-
-class Got(NamedTuple):
-    """A message that was fetched from a queue, with the exchange and routing key under which it arrived there."""
-
-    tag: int
-    properties: Properties
-    body: bytes
-    exchange: str
-    routing_key: str
 
 
 class Calls:

@@ -15,10 +15,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.base.errors import NotFound, RotaError, Unreachable
 from rota.sched.base.urls import parse_broker
 from rota.sched.broker.messages import Publish
-from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone, Got
+from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, Wire, connect, guarded
 from rota.sched.broker.rabbitmq.declare import Declarer
 from rota.sched.broker.rabbitmq.limits import LimitReached, reached
@@ -28,7 +28,7 @@ from rota.sched.broker.topology import shared_topology, work_topology
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 
-    from rota.sched.broker.messages import Depth
+    from rota.sched.broker.messages import Depth, Got
     from rota.sched.broker.protocol import OnUp
     from rota.sched.broker.topology import Topology
 
@@ -142,13 +142,13 @@ class BrokerLink:
             return await self.passive(queue) is not None
 
     async def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
-        """Yields the first messages of a queue, each with a function that removes it. Raises ChannelGone or Unreachable.
-
-        The other messages return to their places when the iteration ends, even if this process dies.
-        """
         with closing(await Calls.open(self.wire)) as calls:
             for _ in range(most):
-                if (got := await calls.get(queue)) is None:
+                try:
+                    got = await calls.get(queue)
+                except ChannelGone as gone:
+                    raise NotFound(f"the queue {queue} cannot be read: {gone}") from gone
+                if got is None:
                     break
                 yield got, partial(calls.cast, calls.raw.basic_ack, delivery_tag=got.tag)
 

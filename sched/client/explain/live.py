@@ -150,7 +150,7 @@ def _retrying(run: Row, status: StatusView) -> list[Reason]:
         text = f"{run_text(run)} waits, because {error['message']}."
     again = f"The next attempt starts at {time_text(run['retry_at'])}{' or after the resume' * waits_for_resume(run)}."
     if due and not run["ready_at"] and seconds_between(run["retry_at"] or status.now, status.now) > LATE_SECONDS:
-        again += " It waits for a free worker, or RabbitMQ has lost or held up its message, which a scheduler then publishes again."
+        again += " It waits for a free worker, or the broker has lost or held up its message, which a scheduler then publishes again."
     found = [reason._replace(text=f"{reason.text} {again}") for reason in _refused(run)]
     found = found or [Reason("retrying", f"{text} {again}", f"rota {'show' if due else 'retry'} {run_id(run)}")]
     if run["ready_at"]:

@@ -12,6 +12,7 @@ from rota.sched.base.arguments import check_text
 from rota.sched.base.errors import Refused, RotaError, Unreachable, UsageError
 from rota.sched.base.tracing import to_headers
 from rota.sched.base.urls import parse_broker
+from rota.sched.broker.choice import need_amqp
 from rota.sched.broker.messages import Outgoing, Publish
 from rota.sched.broker.rabbitmq.namespace import Namespace
 from rota.sched.broker.rabbitmq.service import Denied, Dialer, Lost, Missing, Session
@@ -85,6 +86,7 @@ class BrokerClient:
         settings = Settings.from_env(variables, broker=broker_url, namespace=namespace)
         if not settings.broker:
             raise UsageError("no broker: set ROTA_BROKER or give a URL, for example amqp://shop:secret@127.0.0.1:5672/")
+        need_amqp(settings.broker, "the commands and events of BrokerClient")
         return cls(parse_broker(settings.broker, settings.namespace), app_id, timeout)
 
     async def __aenter__(self) -> Self:

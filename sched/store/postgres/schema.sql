@@ -4,7 +4,7 @@
 -- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. A column that they share has its
 -- comment only where it first appears. A job id and a `scheduled_for` identify a run. A *block* is a handler's `ctx.transaction()`.
 --
--- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; events; on dead; needs;
+-- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; the broker; events; on dead; needs;
 -- waiting clients; submits from SQL; older programs; first rows.
 
 create schema rota;
@@ -417,6 +417,37 @@ create unique index store_once on rota.store ((true));
 create table rota.migration (version_num varchar(32) not null constraint migration_pkc primary key);
 
 
+-- THE BROKER
+
+create table rota.broker (                  -- one row: the broker that all members use
+  only_row boolean primary key default true constraint broker_once check (only_row),
+  name text not null,
+  since bigint not null default 0           -- the message of a lower dispatch number is in a former broker
+);
+
+-- The other three tables are empty unless that broker is the store itself (sched/broker/postgres).
+create table rota.message_queue (name text primary key);
+
+create table rota.message (
+  id bigint generated always as identity primary key,
+  queue text not null,                      -- the broker's name, such as rota.q.mail
+  redelivered boolean not null default false,
+  visible_at timestamptz not null,          -- no consumer takes it earlier
+  holder uuid,                              -- the consumer that has taken it
+  properties json not null constraint message_properties check (json_typeof(properties) = 'object'),
+  body bytea not null
+) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0,
+        toast.autovacuum_vacuum_cost_delay = 0);
+create index message_waiting on rota.message (queue, redelivered, visible_at, id);
+
+create table rota.consumer (
+  id uuid primary key,
+  until timestamptz not null,               -- the end of its lease
+  queues text[] not null default '{}',
+  room jsonb not null default '{}'          -- its priority in each queue from which it would take a message now
+) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
+
+
 -- EVENTS
 
 -- Events wait here until a scheduler has published them. Triggers add them in the transaction of the change that they report, so
@@ -749,6 +780,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0404');
+insert into rota.migration values ('0405');
+insert into rota.broker (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -44,7 +44,7 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
             await connection.execute(f"listen {WAKE_CHANNEL}")
             store.listening = True
             _hear(store, "0", wake, cancelled)  # earlier notifications were missed
-            await _notifications(connection, lambda note: _hear(store, note, wake, cancelled))
+            await hear_all(connection, lambda note: _hear(store, note, wake, cancelled))
         except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
             log.warning(
                 "lost the notifications of the store: %s; schedulers poll for due jobs once a second until they are back",
@@ -93,7 +93,7 @@ def _hear(store: Base, note: str, wake: Callable[[], None], cancelled: Callable[
     wake()
 
 
-async def _notifications(connection: AsyncConnection, hear: Callable[[str], None]) -> None:
+async def hear_all(connection: AsyncConnection, hear: Callable[[str], None]) -> None:
     """Calls `hear` for each notification, until the process leaves the server for another host.
 
     The driver's own iterator would wake up ten times a second.

@@ -181,7 +181,9 @@ DAYS = f"""(
     (select told from rota.duty where name = 'retention') as told from {TABLES}) x
 ) x where day <= today order by day"""
 
-NOW = f"select {tick('clock_timestamp()')}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention')"
+NOW = f"""
+select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker)
+"""
 DAY_PAGE = 1000
 """The most rows in a page of today's history."""
 EXTENT = """
@@ -209,7 +211,7 @@ def find(store: Base, kind: RowKind, which: Filter) -> Steps[Page]:
 
 @transaction()
 def trends(part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]]]]:
-    ((now, _),) = yield Query(NOW)
+    ((now, *_),) = yield Query(NOW)
     unwanted = [each for each in ("handlers", "delays") if each != part]
     rows = yield Query(TRENDS, {"unwanted": array(unwanted), "seconds": seconds})
     return now, [found for (found,) in rows if found]
@@ -218,7 +220,7 @@ def trends(part: str, seconds: float) -> Steps[tuple[str, list[Mapping[str, Any]
 @transaction(pinned=True)
 def status(store: Base) -> Steps[StatusView]:
     """Reads live rows from the low watermarks of sweeps and schedulers on, and so skips deleted rows that an old snapshot keeps."""
-    ((now, keep),) = yield Query(NOW)
+    ((now, keep, broker),) = yield Query(NOW)
     members = yield from _read(_MEMBER, MEMBERS)
     for each in members:
         each["state"] = member_state(each["state"], each["beat_s"], each["lease_s"])
@@ -259,6 +261,7 @@ def status(store: Base) -> Steps[StatusView]:
         deaths=deaths,
         days=days,
         keep=keep,
+        broker=broker,
         clashes=clashes,
         limits=(yield from limits_in_use(store)),
     )

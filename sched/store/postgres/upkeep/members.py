@@ -9,6 +9,7 @@ from rota.sched.store.common.limits.declarations import settle_limits, unsettled
 from rota.sched.store.postgres import versions
 from rota.sched.store.postgres.fragments import WAKE_CHANNEL, tick
 from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.values import OtherBroker
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,6 +26,19 @@ update rota.member set beat_at = clock_timestamp(), stats = {_WITH_DAY}, trends 
 where id = %s and state = 'live' returning {tick("clock_timestamp()")}
 """
 
+OTHERS = """
+select concat(kind, ' ', id, ' on ', host), lease_s, beat_at < clock_timestamp() - make_interval(secs => lease_s)
+from rota.member where state = 'live' order by id for update
+"""
+
+# Parked messages are no copies, so they stay.
+CHANGE_BROKER = """
+with dead as (update rota.member set state = 'dead', ended_at = clock_timestamp() where state = 'live'),
+copies as (delete from rota.message where queue <> 'rota.parked'),
+scan as (update rota.duty set looked_at = null where name = 'recovery')
+update rota.broker set name = %s, since = nextval('rota.number')
+"""
+
 
 @transaction(single=True, again=True, pinned=True)
 def figures() -> Steps[list[Mapping[str, Any]]]:
@@ -37,13 +51,34 @@ def live_members() -> Steps[list[Any]]:
 
 @transaction()
 def join(new: NewMember) -> Steps[int]:
-    """Notifies the schedulers, which then divide the partitions again."""
+    """Notifies the schedulers, which then divide the partitions again. Raises OtherBroker."""
+    if new.broker is not None:
+        yield from _use_broker(new, new.broker)
     rows = yield Query(
         "insert into rota.member (kind, host, pid, version, lease_s) values (%s, %s, %s, %s, %s) returning id",
         [new.kind, new.host, new.pid, new.version, new.lease],
     )
     yield Query(f"notify {WAKE_CHANNEL}")
     return int(rows[0][0])
+
+
+def _use_broker(new: NewMember, broker: str) -> Steps[None]:
+    """Changes the store's broker if necessary. Sweeps then publish all runs again that have an earlier dispatch number."""
+    ((former,),) = yield Query("select name from rota.broker for update")
+    if broker.startswith(former):  # before the first member, the name has no details
+        yield Query("update rota.broker set name = %s where name <> %s", [broker, broker])
+        return
+    others = yield Query(OTHERS)
+    alive = [name for name, _, silent in others if not silent]
+    if alive or (others and not new.waited):
+        error = OtherBroker(
+            f"this {new.kind} keeps its messages in {broker}, but {(alive or others[0])[0]} uses {former}, so their jobs would "
+            "not meet. Give all members the same ROTA_BROKER and ROTA_NAMESPACE. To change the broker, stop all members first. "
+            f"One that was killed counts until its lease of {(lease := max(row[1] for row in others)):g} s has ended"
+        )
+        error.wait = 0.0 if alive else lease
+        raise error
+    yield Query(CHANGE_BROKER, [broker])
 
 
 @transaction(single=True, again=True)

@@ -1,0 +1,319 @@
+"""Consumes queues in the store.
+
+A consumer announces in its row where it has *room*: the queues whose last look has not filled its prefetch. A publish notifies only
+such consumers, so a backlog causes no notifications. The others look again as soon as they acknowledge a message.
+
+A publish that overlaps an announcement may see the old one. So a consumer looks again after each announcement, with growing
+pauses. Behind a pooler it gets no notifications, and the pauses stay short.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import math
+import time
+import uuid
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import groupby
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import Unreachable
+from rota.sched.broker.messages import Delivery, Depth, notify
+from rota.sched.broker.postgres import statements as sql
+from rota.sched.broker.postgres.link import CLOSE_SECONDS, Stored, StoreLink
+from rota.sched.broker.postgres.marks import Mark
+from rota.sched.broker.topology import DEAD
+from rota.sched.store.postgres.jobs.notifications import AGAIN_SECONDS, hear_all
+from rota.sched.store.protocol import PATIENCE
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.broker.protocol import OnMessage, OnUp
+    from rota.sched.store.postgres.store import PostgresStore
+
+log = logging.getLogger(__name__)
+
+BEAT_SECONDS = 5.0
+"""The longest time between two renewals of the lease. Each comes with a look at all queues."""
+FIRST_PAUSE, DEAF_PAUSE = 0.01, 0.1
+"""The first pause between two looks, and the longest one without notifications. Each pause is four times the last."""
+LINGER_SECONDS = 0.05
+"""An ack waits this long for a statement that it can join. Delayed messages that are due within this time share a look."""
+COUNT_SHARE = 0.01
+"""The part of its time that a consumer may spend on counting messages. In between, it repeats its last answer."""
+
+
+@dataclass(eq=False)
+class _Reader:
+    """The consumer of one queue."""
+
+    prefetch: int
+    on_message: OnMessage
+    priority: int = 0
+    unacked: int = 0
+    full: bool = False
+    """Whether its last look has filled it."""
+    told: float = math.inf
+    """The number of messages that it has been asked to take."""
+    mark: Mark = field(default_factory=Mark)
+
+    @property
+    def wanted(self) -> int:
+        """The number of messages to take now."""
+        return int(min(self.prefetch - self.unacked, math.inf if self.full else self.told))
+
+
+class StoreConsumer(StoreLink):
+    """Each error of the store ends an epoch. The next one has a new id, and ends the lease of the old one."""
+
+    def __init__(self, store: PostgresStore, name: str, on_up: OnUp | None, lease: float) -> None:
+        super().__init__(store, name, on_up)
+        self.epoch = 0
+        self._lease = lease
+        self._me = ""
+        self._readers: dict[str, _Reader] = {}
+        self._subscribers: list[tuple[str, OnMessage]] = []
+        self._listener: asyncio.Task[None] | None = None
+        self._hearing = False
+        self._tag = 0
+        self._open_deliveries: dict[int, tuple[int, _Reader]] = {}
+        """The id of the message and the reader, by the delivery's tag."""
+        self._acks: list[int] = []
+        self._returns: list[tuple[int, str, str]] = []
+        """The id, next queue and properties of each message that was nacked or rejected."""
+        self._announced: tuple[list[str], dict[str, int]] = [], {}
+        self._waiting: list[asyncio.Future[None]] = []
+        self._beat_at = self._look_at = self._ack_at = 0.0
+        self._pause = FIRST_PAUSE
+        self._depths: tuple[float, Sequence[str], list[Depth | None]] = 0.0, (), []
+
+    # The interface.
+
+    @property
+    def held(self) -> int:
+        return len(self._open_deliveries)
+
+    async def consume(self, queue: str, prefetch: int, on_message: OnMessage) -> None:
+        self._readers[queue] = _Reader(prefetch, on_message)
+        await self._next_round()
+
+    async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
+        if old := self._readers.get(queue):  # the new reader does not count the deliveries of the old one
+            self._readers[queue] = replace(old, prefetch=prefetch, priority=priority, unacked=0, told=math.inf)
+            self._work.set()
+
+    async def subscribe(self, exchange: str, on_message: OnMessage) -> None:
+        self._subscribers.append((exchange, on_message))
+
+    async def cancel(self, queue: str | None = None) -> None:
+        self._readers = {name: reader for name, reader in self._readers.items() if queue not in {None, name}}
+        await self._next_round()
+
+    async def check(self) -> None:
+        """Nothing to check: each renewal of the lease shows whether the store still knows this consumer."""
+
+    async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
+        """A worker with weights asks ten times a second, and a count reads every waiting message."""
+        if (began := time.monotonic()) >= self._depths[0] or queues != self._depths[1]:
+            depths = await super().depths(queues)
+            self._depths = began + min(1.0, (time.monotonic() - began) / COUNT_SHARE), queues, depths
+        return self._depths[2]
+
+    def ack(self, delivery: Delivery) -> bool:
+        if (id_ := self._settle(delivery)) is not None:
+            if not self._acks:
+                self._ack_at = time.monotonic() + LINGER_SECONDS
+            self._acks.append(id_)
+        return id_ is not None
+
+    def nack(self, delivery: Delivery) -> bool:
+        return self._move(delivery, delivery.queue, {})
+
+    def reject(self, delivery: Delivery) -> bool:
+        died = {"x-death": [{"queue": delivery.queue, "reason": "rejected"}]}
+        return self._move(delivery, DEAD, {"headers": {**(delivery.properties.headers or {}), **died}})
+
+    def _move(self, delivery: Delivery, queue: str, changes: dict[str, Any]) -> bool:
+        stored: Any = delivery.properties
+        if (id_ := self._settle(delivery)) is not None:
+            self._returns.append((id_, queue, json.dumps(json.loads(stored.text) | changes)))
+        return id_ is not None
+
+    def _settle(self, delivery: Delivery) -> int | None:
+        """Returns the id of the message. None if the delivery was settled before, or belongs to an earlier epoch."""
+        if (found := self._open_deliveries.pop(delivery.tag, None)) is None:
+            return None
+        found[1].unacked -= 1
+        self._work.set()
+        return found[0]
+
+    async def _next_round(self) -> None:
+        """Waits until the store knows the readers, unless it is slow or away."""
+        if self.up:
+            self._waiting.append(done := asyncio.get_running_loop().create_future())
+            self._work.set()
+            await asyncio.wait([done], timeout=CLOSE_SECONDS / 4)
+
+    # An epoch.
+
+    async def _open(self) -> None:
+        if self._me:
+            await self._link.run(sql.end([self._me], self._me))
+        self._me = str(uuid.uuid4())
+        await self._link.run(sql.run("join", sql.JOIN, again=False, me=self._me, lease=self._lease))
+        self.epoch += 1
+        self._listener = asyncio.create_task(self._listen(tried := asyncio.Event()))
+        await tried.wait()
+        self._beat_at = 0.0
+
+    def _ended(self) -> None:
+        self.epoch += 1
+        self._open_deliveries, self._acks, self._returns = {}, [], []
+        for name, old in self._readers.items():
+            self._readers[name] = _Reader(old.prefetch, old.on_message, old.priority)
+        if self._listener is not None:
+            self._listener.cancel()
+
+    async def close(self) -> None:
+        self._readers = {}
+        await super().close()
+        if self._listener is not None:
+            await asyncio.wait([self._listener])
+
+    async def _serve(self) -> None:
+        while not self._closing:
+            self._work.clear()
+            waiting, self._waiting = self._waiting, []
+            await self._announce()
+            await self._exchange()
+            await self._announce()
+            for done in waiting:
+                done.set_result(None)
+            with suppress(TimeoutError):
+                wakes_at = min(self._beat_at, self._look_at, self._ack_at if self._acks else math.inf)
+                async with asyncio.timeout(wakes_at - time.monotonic()):
+                    await self._work.wait()
+        self._ack_at = 0.0
+        await self._announce()
+        await self._exchange()
+        await self._link.run(sql.end([self._me], self._me))
+
+    async def _announce(self) -> None:
+        """Renews the lease if that is due, or if the readers have changed. Ends the leases of others that have not done so."""
+        room = {name: reader.priority for name, reader in self._readers.items() if not reader.full}
+        now, state, before = time.monotonic(), (list(self._readers), room), self._announced
+        if now < self._beat_at and state == before:
+            return
+        me, lease = self._me, self._lease
+        renew = sql.run("announce", sql.ANNOUNCE, me=me, lease=lease, queues=state[0], room=json.dumps(room))
+        [(known, ended, _)] = await self._link.run(renew)
+        if not known:
+            raise Unreachable("the lease of this consumer has ended, so its messages have returned to their queues")
+        if now >= self._beat_at:
+            self._beat_at, self._look_at = now + min(BEAT_SECONDS, lease / 3), 0.0
+        self._announced = state
+        if room.items() - before[1].items():
+            self._look_soon()
+        if left := [name for name, priority in before[1].items() if room.get(name, -math.inf) < priority]:
+            await self._link.run(sql.run("pass_on", sql.PASS_ON, queues=left))  # messages for this one may be waiting
+        if ended:
+            await self._link.run(sql.end(ended, me))
+
+    def _look_soon(self) -> None:
+        self._pause = FIRST_PAUSE
+        self._look_at = min(self._look_at, time.monotonic() + FIRST_PAUSE)
+
+    async def _exchange(self) -> None:
+        """Sends the outcomes of deliveries, and takes messages for the readers that may find some."""
+        if self._returns:
+            (ids, queues, properties), self._returns = map(list, zip(*self._returns, strict=True)), []
+            await self._link.run(
+                sql.run("give_back", sql.GIVE_BACK, me=self._me, ids=ids, queues=queues, properties=properties)
+            )
+        if (now := time.monotonic()) >= self._look_at:
+            self._pause = min(4 * self._pause, BEAT_SECONDS if self._hearing else DEAF_PAUSE)
+            self._look_at = now + self._pause
+            for reader in self._readers.values():
+                reader.told = math.inf
+        wanted = {name: (reader, most) for name, reader in self._readers.items() if (most := reader.wanted)}
+        if wanted or (self._acks and now >= self._ack_at):
+            await self._take(wanted)
+
+    async def _take(self, wanted: dict[str, tuple[_Reader, int]]) -> None:
+        looks, shared = [], set()
+        for name, (reader, most) in wanted.items():
+            if most < reader.prefetch - reader.unacked:
+                shared.add(name)
+            looks.append({"name": name, "most": most, "priority": reader.priority, "low": str(reader.mark.start())})
+            reader.told = 0
+        acks, self._acks = f"{{{','.join(map(str, self._acks))}}}", []
+        rows = await self._link.run(
+            sql.run("take", sql.TAKE, again=False, me=self._me, acks=acks, queues=json.dumps(looks))
+        )
+        for name, group in groupby(rows if wanted else (), itemgetter(0)):
+            (reader, most), found = wanted[name], list(group)
+            _, first, following, clock, *_ = found[0]
+            reader.mark.advance(first, clock)
+            taken = [row[4:] for row in found if row[4] is not None]
+            reader.full = len(taken) == most and name not in shared
+            if following is not None:
+                self._look_at = min(self._look_at, time.monotonic() + max(LINGER_SECONDS, following - clock))
+            if taken and (name in shared or not self._hearing):
+                self._look_soon()
+            if reader.full and reader.wanted:  # an ack has arrived meanwhile
+                self._work.set()
+            for message in taken:
+                self._deliver(name, reader, *message)
+
+    def _deliver(self, queue: str, reader: _Reader, id_: int, body: bytes, properties: str, redelivered: bool) -> None:  # noqa: PLR0913, PLR0917, FBT001 - a row
+        if queue not in self._readers:
+            self._returns.append((id_, queue, properties))
+            return
+        self._tag += 1
+        reader.unacked += 1
+        self._open_deliveries[self._tag] = id_, reader
+        stored: Any = Stored(properties)
+        notify(reader.on_message, Delivery(self._tag, self.epoch, queue, body, stored, redelivered))
+
+    # Notifications.
+
+    async def _listen(self, tried: asyncio.Event) -> None:
+        link = self._store.async_link(f"{self.name.removeprefix('rota ')} listen")
+        warned = False
+        while True:
+            try:
+                connection = await link.connection()
+                if link.pooled:
+                    return
+                connection.deadline = time.monotonic() + PATIENCE
+                await connection.execute(f'listen "{sql.CHANNEL}{self._me}"; listen {sql.BROADCAST}', prepare=False)
+                await connection.execute(sql.LISTENING, [self._me])
+                self._hearing, warned = True, False
+                tried.set()
+                await hear_all(connection, self._hear)
+            except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
+                if not warned:
+                    log.warning("%s gets no notifications, and polls until they are back: %s", self.name, error)
+                warned = True
+            finally:
+                self._hearing, self._look_at = False, 0.0
+                self._work.set()
+                tried.set()
+                await link.close()
+            await asyncio.sleep(AGAIN_SECONDS)
+
+    def _hear(self, note: str) -> None:
+        match note.split(" "):
+            case [exchange, body]:
+                stored: Any = Stored("{}")
+                for on_message in [each for name, each in self._subscribers if name == exchange]:
+                    notify(on_message, Delivery(0, 0, exchange, bytes.fromhex(body), stored, redelivered=False))
+            case [at, share, queue] if reader := self._readers.get(queue):
+                reader.mark.lower(float(at))
+                reader.told += int(share) or math.inf
+                self._work.set()

@@ -1,0 +1,177 @@
+"""What the publisher and the consumer of the broker in the store share: one connection, which starts again after any error."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import time
+from collections import defaultdict
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.chance import CHANCE
+from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.broker.messages import Depth, Got
+from rota.sched.broker.postgres import statements as sql
+from rota.sched.broker.postgres.marks import Mark
+from rota.sched.broker.topology import DELAY_PREFIX, Queue, shared_topology, work_queue
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Sequence
+
+    from rota.sched.broker.protocol import OnUp
+    from rota.sched.broker.topology import Topology
+    from rota.sched.store.postgres.store import PostgresStore
+
+log = logging.getLogger(__name__)
+
+BACKOFF_FIRST, BACKOFF_LAST = 0.1, 2.0
+"""The limits of the pause after an error, in seconds."""
+STABLE = 5.0
+"""After this time without an error, the pause starts again with the first one."""
+CLOSE_SECONDS = 2.0
+PAGE = 100
+"""The messages that `first` reads at once."""
+
+
+class Stored:
+    """The properties of a stored message, with its exchange and routing key. Those that it lacks are None."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+
+    def __getattr__(self, name: str) -> Any:
+        return json.loads(self.text).get(name)
+
+
+class StoreLink:
+    """Use it only in the event loop in which `start` was called. Its methods raise the errors of the store."""
+
+    login = "store"
+    foreign = None
+    blocked = False
+
+    def __init__(self, store: PostgresStore, name: str, on_up: OnUp | None) -> None:
+        self.name = name
+        self.up = False
+        self.trouble: str | None = "not started"
+        self._store = store
+        self._link = store.async_link(name.removeprefix("rota "))
+        self._on_up = on_up
+        self._task: asyncio.Task[None] | None = None
+        self._tried = asyncio.Event()
+        self._work = asyncio.Event()
+        """Set when `_serve` has something to do."""
+        self._closing = False
+        self._failures: list[tuple[float, str]] = []
+        """The times and causes of the latest errors, as long as one follows the other soon."""
+        self._counted: defaultdict[str, Mark] = defaultdict(Mark)
+
+    async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
+        """With `wait`, raises Unreachable if the first attempt fails or takes longer."""
+        del store
+        self._task = asyncio.create_task(self._run(), name=f"broker link {self.name}")
+        with suppress(TimeoutError):
+            async with asyncio.timeout(wait or STABLE):
+                await self._tried.wait()
+        if wait is not None and not self.up:
+            reason = self.trouble if self._tried.is_set() else f"the store has not answered within {wait:g} s"
+            await self.close()
+            raise Unreachable(f"the broker in the store cannot be used: {reason}")
+
+    async def _run(self) -> None:
+        while not self._closing:
+            try:
+                await self._open()
+                if self._on_up is not None:
+                    await self._on_up()
+                self.up, self.trouble = True, None
+                self._tried.set()
+                await self._serve()
+            except Exception as error:
+                if str(error) != self.trouble:
+                    log.warning("%s: %s", self.name, error, exc_info=not isinstance(error, RotaError))
+                self.trouble = str(error)
+                self._failures = [*self._recent_failures()[-9:], (time.monotonic(), self.trouble)]
+            finally:
+                self.up = False
+                self._tried.set()
+                self._ended()
+            if not self._closing:
+                await asyncio.sleep(
+                    min(BACKOFF_LAST, BACKOFF_FIRST * 2 ** len(self._failures)) * CHANCE.uniform(0.5, 1)
+                )
+
+    def _recent_failures(self) -> list[tuple[float, str]]:
+        failures = self._failures
+        return failures if failures and time.monotonic() - failures[-1][0] < STABLE else []
+
+    def problems(self) -> dict[str, str]:
+        """A link that keeps failing counts as down, also at a moment when it is up."""
+        failures = self._recent_failures()
+        return {"broker": failures[-1][1]} if len(failures) > 1 else {}
+
+    async def _open(self) -> None:
+        """Prepares the work, and raises if it would fail."""
+        raise NotImplementedError
+
+    async def _serve(self) -> None:
+        """Works until the link is closing."""
+        raise NotImplementedError
+
+    def _ended(self) -> None:
+        """Forgets the work that an error or a close has interrupted."""
+        raise NotImplementedError
+
+    async def close(self) -> None:
+        self._closing = True
+        self._work.set()
+        if self._task is not None:
+            await asyncio.wait([self._task], timeout=CLOSE_SECONDS * self.up)
+            self._task.cancel()
+            await asyncio.wait([self._task])
+        await self._link.close()
+        self.trouble = "closed"
+
+    async def declare(self, topology: Topology | None = None) -> list[str]:
+        """Only queues exist here, and a message's time takes the place of the delay ladder."""
+        queues = [thing.name for thing in topology or shared_topology() if isinstance(thing, Queue)]
+        if queues := [name for name in queues if not name.startswith(DELAY_PREFIX)]:
+            await self._link.run(sql.run("declare", sql.DECLARE, queues=queues))
+        return []
+
+    async def declare_work_queue(self, queue: str) -> str | None:
+        await self.declare((Queue(work_queue(queue)),))
+        return None
+
+    async def remove(self, queues: Sequence[str]) -> list[str]:
+        left = {name for (name,) in await self._link.run(sql.run("remove", sql.REMOVE, queues=list(queues)))}
+        return [queue for queue in queues if queue not in left]
+
+    async def passive(self, queue: str) -> Depth | None:
+        return (await self.depths([queue]))[0]
+
+    async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
+        marks = [self._counted[queue] for queue in queues]
+        lows = [mark.start() for mark in marks]
+        rows = await self._link.run(sql.run("depths", sql.DEPTHS, queues=list(queues), lows=lows))
+        for mark, (*_, first, clock) in zip(marks, rows, strict=True):
+            mark.advance(first, clock)
+        return [Depth(messages, consumers) if known or messages else None for known, messages, consumers, *_ in rows]
+
+    async def first(self, queue: str, most: int) -> AsyncGenerator[tuple[Got, Callable[[], None]], None]:
+        after = 0
+        while most > 0 and (
+            rows := await self._link.run(sql.run("browse", sql.BROWSE, queue=queue, after=after, most=min(most, PAGE)))
+        ):
+            most, after, unwanted = most - len(rows), rows[-1][0], list[int]()
+            try:
+                for tag, body, text in rows:
+                    stored: Any = Stored(text)
+                    got = Got(tag, stored, body, stored.exchange or "", stored.routing_key or "")
+                    yield got, partial(unwanted.append, tag)
+            finally:
+                if unwanted:
+                    await self._link.run(sql.run("drop", sql.DROP, ids=unwanted))

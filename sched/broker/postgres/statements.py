@@ -1,0 +1,182 @@
+"""The statements of the broker in the store.
+
+A queue has two lanes in the index. Messages that have returned are in the first, so they leave before all others without getting a
+time before the marks of consumers (`marks.py`).
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from rota.sched.broker.topology import PARKED
+from rota.sched.store.transaction import Query, Rows, Steps, Transaction
+
+CHANNEL = "rota_consumer_"
+"""With a consumer's id, the channel of its notifications."""
+BROADCAST = "rota_broadcast"
+"""The channel for fanout exchanges."""
+
+_NOW = "statement_timestamp()"
+_LISTENER = 1919906914
+"""A consumer that listens holds an advisory lock with this first key. So no one wakes a process that was killed."""
+_LAZY = "set_config('synchronous_commit', 'off', true)"
+"""The commit does not wait for the disk. If a crash undoes it, messages arrive twice."""
+
+
+def run(name: str, sql: str, *, again: bool = True, **params: Any) -> Transaction[Rows]:
+    """One statement as a transaction. `again`: the link may repeat it on a new connection."""
+
+    def steps() -> Steps[Rows]:
+        return (yield Query(sql, params))
+
+    return Transaction(name, steps, pinned=True, single=True, again=again, generic=True)
+
+
+def _seconds(time: str) -> str:
+    return f"date_part('epoch', {time})"
+
+
+def _wake(messages: str) -> str:
+    """Notifies as many consumers with room as there are `messages` of a queue.
+
+    The payload has the time of the messages, the number that each of several consumers should take, or 0, and the queue.
+    """
+    return f"""(
+  select count(pg_notify('{CHANNEL}' || id, concat_ws(' ', {_seconds(_NOW)}, share, queue))) from (
+    select c.id, w.queue, case count(*) over peers when 1 then 0 else ceil(w.n::float8 / count(*) over peers) end as share
+    from (select queue, count(*) as n from {messages} group by queue) w cross join lateral (
+      select c.id from rota.consumer c
+      where case when c.room ? w.queue then not pg_try_advisory_xact_lock_shared({_LISTENER}, uuid_hash(c.id)) end
+      order by (c.room ->> w.queue)::int desc, random() limit w.n) c
+    window peers as (partition by w.queue)) woken)"""
+
+
+def _lanes(select: str, since: str = "between to_timestamp(q.low) and", rest: str = "") -> str:
+    """Reads the messages of the queue `q` that no one holds, the returned ones first."""
+    return " union all ".join(
+        f"select * from (select {select} from rota.message m where m.queue = q.name and {lane} and m.holder is null "
+        f"and m.visible_at {since} {_NOW} {rest}) lane"
+        for lane in ("m.redelivered", "not m.redelivered")
+    )
+
+
+def _earliest(since: str = "between to_timestamp(q.low) and") -> str:
+    return f"(select {_seconds('min(visible_at)')} from ({_lanes('visible_at', since, 'order by 1 limit 1')}) earliest)"
+
+
+DECLARE = "insert into rota.message_queue select unnest(%(queues)s::text[]) order by 1 on conflict do nothing"
+
+REMOVE = f"""
+with gone as (
+  delete from rota.message_queue q where q.name = any(%(queues)s::text[])
+    and not exists (select from rota.message m where m.queue = q.name)
+    and not exists (select from rota.consumer c where q.name = any(c.queues) and c.until > {_NOW})
+  returning q.name
+)
+select name from rota.message_queue where name = any(%(queues)s::text[]) except select name from gone
+"""
+"""Returns the queues that stay. If a publish races with it, the message waits until someone consumes its queue."""
+
+DEPTHS = f"""
+select exists (select from rota.message_queue where name = q.name), w.messages, coalesce((
+    select jsonb_object_agg(name, n) from (
+      select name, count(*) as n from rota.consumer c, unnest(c.queues) name where c.until > {_NOW} group by name) counts
+  ) ->> q.name, '0')::int, w.first, {_seconds(_NOW)}
+from unnest(%(queues)s::text[], %(lows)s::float8[]) with ordinality q(name, low, n) cross join lateral (
+  select count(*) as messages, {_seconds("min(visible_at)")} as first from ({_lanes("visible_at")}) waiting) w
+order by q.n
+"""
+
+PUBLISH = f"""
+with sent as (
+  select s.*, exists (select from rota.message_queue where name = s.queue) as known
+  from unnest(%(queues)s::text[], %(delays)s::int[], %(bodies)b::bytea[], %(properties)s::text[])
+    with ordinality s(queue, delay, body, properties, n)
+),
+added as (
+  insert into rota.message (queue, visible_at, body, properties)
+  select case when known then queue else '{PARKED}' end, {_NOW} + make_interval(secs => delay), body, properties::json
+  from sent where known or delay > 0 order by n returning queue
+)
+select array(select n - 1 from sent where not known and delay = 0), {_wake("added")}
+"""
+"""Returns the places of the messages whose queue does not exist. Delayed ones are parked, as at the end of the delay ladder."""
+
+TELL = f"select pg_notify('{BROADCAST}', note) from unnest(%(notes)s::text[]) note"
+
+JOIN = f"insert into rota.consumer (id, until) values (%(me)s, {_NOW} + make_interval(secs => %(lease)s))"
+
+LISTENING = f"select pg_advisory_lock({_LISTENER}, uuid_hash(%s::uuid))"
+
+ANNOUNCE = f"""
+with me as (
+  update rota.consumer set until = {_NOW} + make_interval(secs => %(lease)s), queues = %(queues)s::text[], room = %(room)s::jsonb
+  where id = %(me)s returning id
+)
+select exists (select from me), array(select id::text from rota.consumer where until < {_NOW} and id <> %(me)s), {_LAZY}
+"""
+"""Renews a lease. Returns whether the consumer still exists, and the others whose leases have ended."""
+
+PASS_ON = f"select {_wake('unnest(%(queues)s::text[]) queue')}, {_LAZY}"
+
+# The lock on the consumer makes its end wait, which would otherwise miss these messages. A look that finds nothing writes nothing.
+TAKE = f"""
+with q as materialized (
+  select * from json_to_recordset(%(queues)s::json) q(name text, most int, priority int, low float8)
+),
+acked as (delete from rota.message where id = any(%(acks)s::bigint[]) and holder = %(me)s),
+picked as materialized (
+  select x.id from q cross join lateral (
+    select id from ({_lanes("m.id", rest="order by m.visible_at, m.id limit q.most for update skip locked")}) waiting limit q.most) x
+  where case when q.priority >= 0 then true else not exists (
+    select from rota.consumer c where (c.room ->> q.name)::int > q.priority and c.until > {_NOW} and c.id <> %(me)s) end
+),
+taken as (
+  update rota.message set holder = %(me)s where id = any(array(select id from picked))
+    and exists (select from rota.consumer where id = %(me)s and exists (select from picked) for key share)
+  returning *
+),
+looked as materialized (select q.name, {_earliest()} as first, {_earliest(">")} as next from q)
+select l.name, l.first, l.next, {_seconds(_NOW)}, t.id, t.body, t.properties::text, t.redelivered
+from (select {_LAZY}) lazy left join looked l on true left join taken t on t.queue = l.name
+order by l.name, t.redelivered desc, t.visible_at, t.id
+"""
+"""Deletes acknowledged messages, and takes others. Returns a row for each, and one for each queue that has none."""
+
+_RETURNED = f"holder = null, redelivered = true, visible_at = {_NOW}"
+
+GIVE_BACK = f"""
+with back as (
+  update rota.message m set {_RETURNED}, queue = x.queue, properties = x.properties::json
+  from unnest(%(ids)s::bigint[], %(queues)s::text[], %(properties)s::text[]) x(id, queue, properties)
+  where m.id = x.id and m.holder = %(me)s returning m.queue
+)
+select {_wake("back")}
+"""
+"""Its commit is durable. Otherwise a consumer could hold a message without knowing it."""
+
+_END = "delete from rota.consumer where id = any(%(ids)s::uuid[]) and (id = %(me)s or until < statement_timestamp()) returning id::text"
+
+# No index has `holder`, so that taking a message is a heap-only update.
+_RELEASE = f"""
+with back as (update rota.message set {_RETURNED} where holder = any(%(ids)s::uuid[]) returning queue)
+select {_wake("back")}
+"""
+
+
+def end(ids: list[str], me: str) -> Transaction[None]:
+    """Ends the consumer `me`, or others whose leases have ended. Their messages return to their queues."""
+
+    def steps() -> Steps[None]:
+        if ended := (yield Query(_END, {"ids": ids, "me": me})):
+            yield Query(_RELEASE, {"ids": [each for (each,) in ended]})
+
+    return Transaction("end_consumers", steps, pinned=False)
+
+
+BROWSE = f"""
+select id, body, properties::text from rota.message
+where queue = %(queue)s and holder is null and visible_at <= {_NOW} and id > %(after)s order by id limit %(most)s
+"""
+
+DROP = "delete from rota.message where id = any(%(ids)s::bigint[])"
