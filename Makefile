@@ -51,12 +51,13 @@ up: setup ## start servers, two schedulers and two workers in the background, pr
 down: python ## stop what `make up` started
 	@$(PYTHON) tools/stack.py down
 
-demo: python ## run real jobs for half a minute while processes are killed, without servers (STACK=servers: on Postgres and RabbitMQ)
+demo: python ## run real jobs for half a minute while processes are killed, without servers (STACK=postgres: on Postgres alone, STACK=servers: with RabbitMQ)
 	@$(SERVICES) demo "$(STACK)"
 
-chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... RABBITMQ=4 STACK=embedded)
+chaos: setup ## run jobs while processes, servers and connections fail (SECONDS=120 JOBS= SEED= FAULTS=kill_worker,cut,... RABBITMQ=4 STACK=embedded|postgres POOLER=1)
 	@$(VENV)/python tests/chaos/$(if $(filter embedded,$(STACK)),embedded,run).py $(if $(SECONDS),--seconds $(SECONDS)) $(if $(JOBS),--jobs $(JOBS)) \
-	  $(if $(SEED),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(filter 4,$(RABBITMQ)),--rabbitmq4)
+	  $(if $(SEED),--seed $(SEED)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(filter 4,$(RABBITMQ)),--rabbitmq4) \
+	  $(if $(filter postgres,$(STACK)),--postgres-alone) $(if $(POOLER),--pooler)
 
 fuzz: setup ## send hostile inputs to every interface while valid jobs run (N=10000 SEED=)
 	@$(VENV)/python tests/fuzz/run.py $(if $(N),-n $(N)) $(if $(SEED),--seed $(SEED))

@@ -30,6 +30,7 @@ BENCHES = (
     "latency",
     "stored",
     "churn",
+    "brokers",
     "history",
     "redrive",
     "submit_file",

@@ -11,6 +11,7 @@ per job for all statements.
 
     make bench BENCH=churn
     make bench BENCH="churn --jobs 200000"
+    make bench BENCH="churn --broker store"      also reports the size of the table of messages, until a while after the snapshot
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
 import psycopg
-from common import PATIENCE, Bench, Report, Size, open_bench, own_postgres, parse
+from common import BROKER, PATIENCE, Bench, Report, Size, open_bench, own_postgres, parse
 from rota.sched.store import open_store
-from statements import SWEEP, Counted, Statements, of_status, since, total
+from statements import BROKERS, SWEEP, Counted, Statements, of_status, since, total
 from stock import feed, queue_names
 
 if TYPE_CHECKING:
@@ -108,6 +109,10 @@ def parts(found: Mapping[str, Counted]) -> dict[str, Counted]:
         "status": of_status(found),
         "poll": found.get("poll", Counted()),
         "owned": found.get("owned", Counted()),
+        "broker": total(found, BROKERS),
+        "all": total(
+            found, [name for name in found if not name.startswith(("insert into rota.job", "select pg_total"))]
+        ),
     }
 
 
@@ -128,10 +133,20 @@ def per_job(samples: Sequence[Mapping[str, Counted]]) -> dict[str, float]:
     return {name: sum(each[name].buffers for each in grouped) / jobs for name in grouped[0]}
 
 
+def afterwards(churn: Churn, options: argparse.Namespace, report: Report) -> None:
+    """Report the size of the table of messages while jobs go on without the old snapshot."""
+    for n in range(5):
+        ended = finished(churn.settle(options.afterwards / 4 if n else 0))
+        megabytes = churn.bench.value("select pg_total_relation_size('rota.message')") / 1e6
+        report.add(
+            "messages after the snapshot", seconds=n * options.afterwards / 4, jobs=ended, mb=round(megabytes, 1)
+        )
+
+
 def measure(bench: Bench, options: argparse.Namespace, report: Report) -> None:
     """Take samples over equal numbers of jobs."""
     bench.db.execute("insert into rota.queue (name) select unnest(%s::text[])", [queue_names()])
-    bench.env |= {"ROTA_RECONCILE_AFTER": str(options.reconcile_after)}
+    bench.env |= {"ROTA_RECONCILE_AFTER": str(options.reconcile_after), "ROTA_BUNDLE": str(options.bundle)}
     queues = [word for queue in queue_names() for word in ("--queue", queue)]
     until = time.monotonic() + options.minutes * 60
     samples: list[dict[str, Any]] = []
@@ -151,6 +166,8 @@ def measure(bench: Bench, options: argparse.Namespace, report: Report) -> None:
                 samples.append(sample(each[-1], time.monotonic() - begun))
                 counted = found
                 report.add("buffers under an old snapshot", jobs=n * options.jobs // options.samples, **samples[-1])
+        if options.broker == "store":
+            afterwards(churn, options, report)
     if not samples:
         raise SystemExit(
             f"bench: {options.minutes} minutes were too short for a sample of {options.jobs // options.samples:,} jobs"
@@ -188,11 +205,14 @@ def main() -> None:
         samples=Size(20, 6, 2, "number of samples"),
         minutes=Size(18.0, 6.0, 3.0, "time limit: the benchmark ends with the samples that it has by then"),
         settle=Size(330.0, 45.0, 5.0, "seconds before the first sample. Sweeps cost more and more for five minutes"),
+        afterwards=Size(240.0, 120.0, 4.0, "with --broker store, seconds of jobs after the end of the snapshot"),
         reconcile_after=Size(
             60, 60, 20, "ROTA_RECONCILE_AFTER in seconds: the reconciler runs four times in this period"
         ),
+        broker=BROKER,
+        bundle=Size(0, 0, 0, "ROTA_BUNDLE: with 1, each run has a message of its own"),
     )
-    with own_postgres(max_wal_size="8GB") as server, open_bench(server.url) as bench:
+    with own_postgres(max_wal_size="8GB") as server, open_bench(server.url, broker=options.broker) as bench:
         report = Report("churn", options, server.url)
         measure(bench, options, report)
     report.show()

@@ -79,6 +79,9 @@ class Size:
     help: str
 
 
+BROKER = Size("rabbitmq", "rabbitmq", "rabbitmq", "the broker of the members: rabbitmq or store")
+
+
 def parse(doc: str | None, **sizes: Size) -> argparse.Namespace:
     """Parse the options of a benchmark: `--short`, `--quick` and its sizes. Also let SIGTERM end it with a clean-up."""
     parser = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -268,10 +271,12 @@ def broker(which: str) -> Iterator[None]:
 
 
 @contextmanager
-def open_bench(server: str | None = None, name: str = NAME) -> Iterator[Bench]:
+def open_bench(server: str | None = None, name: str = NAME, broker: str = "rabbitmq") -> Iterator[Bench]:
     """Create a database and a vhost for a benchmark and remove them at the end. `server` is another Postgres to use."""
-    with new_urls(server, name) as (store, broker):
-        bench = Bench(store, broker, _management())
+    if broker not in {"rabbitmq", "store"}:
+        raise SystemExit(f"bench: --broker {broker} is unknown: use rabbitmq or store")
+    with new_urls(server, name) as (store, vhost):
+        bench = Bench(store, vhost if broker == "rabbitmq" else broker, _management())
         try:
             yield bench
         finally:

@@ -4,6 +4,7 @@ The stack has two schedulers and two workers with default settings, and no job i
 statements. `begin`, `set` and `commit` are counted as `frames`, because they travel together with other statements.
 
     make bench BENCH=idle
+    make bench BENCH="idle --broker store"
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import time
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
-from common import Bench, Report, Size, open_bench, own_postgres, parse, server_pids
+from common import BROKER, Bench, Report, Size, open_bench, own_postgres, parse, server_pids
 from statements import FRAME, Counted, Statements
 from stock import store
 from usage import memory_mb, usage
@@ -79,8 +80,9 @@ def main() -> None:
         __doc__,
         stored=Size(1_000_000, 1_000_000, 20_000, "jobs stored for later"),
         seconds=Size(120.0, 60.0, 20.0, "length of the measurement in seconds"),
+        broker=BROKER,
     )
-    with own_postgres() as server, open_bench(server.url) as bench:
+    with own_postgres() as server, open_bench(server.url, broker=options.broker) as bench:
         report = Report("idle", options, server.url)
         measure(bench, options, report, server_pids(server))
     report.show()

@@ -65,8 +65,8 @@ def pgqueuer(jobs: int) -> Figures:
                 end(worker)
 
 
-def rota(jobs: int, *, waits: bool = False, pooled: bool = False) -> Figures:
-    with open_bench() as bench, ExitStack() as stack:
+def rota(jobs: int, *, waits: bool = False, pooled: bool = False, broker: str = "rabbitmq") -> Figures:
+    with open_bench(broker=broker) as bench, ExitStack() as stack:
         if pooled:
             pooler = PgBouncer(ROOT / ".rota" / "bench-pgbouncer", bench.store)
             stack.callback(pooler.destroy)

@@ -2,6 +2,7 @@
 
 The floor, Rota and the peers run in turns on the same servers. The peers are installed into .rota/peers in the versions of
 bench/requirements-peers.txt. bench/peers/ has one module for each system, with its settings. With Celery, its tasks also run on Rota.
+With PgQueuer, Rota also runs on Postgres alone.
 
     enqueue              the system's fastest producer fills the queue, and no worker runs
     single               one producer submits one job at a time and waits until it is stored, and no worker runs
@@ -68,16 +69,19 @@ class System:
     share: float
     known: float | None = None
     ours: bool = False
+    broker: str = ""
+    """ROTA_BROKER, if it is not RabbitMQ."""
 
     @property
     def module(self) -> str:
         """The system's module in bench/peers/."""
-        return f"{self.name}_app"
+        return f"{self.name.removesuffix('_alone')}_app"
 
 
 FLOOR_DRAINED = 24_350
 """The recorded median of the floor's `drained`, from the same machine as the recorded rates of the peers."""
 ROTA = System("rota", 3.0, ours=True)
+ROTA_ALONE = System("rota_alone", 3.0, ours=True, broker="store")
 CELERY_ON_ROTA = System("celery_on_rota", 0.75, ours=True)
 PEERS = [
     System("celery", 0.75, 1_800 / FLOOR_DRAINED),
@@ -137,7 +141,7 @@ class Setup:
             "BENCH_TALLY": str(self._tally),
             "PYTHONPATH": str(HERE / "peers"),
             "ROTA_STORE": store,
-            "ROTA_BROKER": broker,
+            "ROTA_BROKER": system.broker or broker,
             "ROTA_APP": f"{system.module}:app",
             "ROTA_LOG_LEVEL": "error",
         }
@@ -304,7 +308,7 @@ class Run:
                 result = setup.call("enqueue", jobs, "insert")
                 last = setup.wait(WARM_UP + jobs)
             again = db.execute("select count(*) from effect").fetchall()[0][0] - WARM_UP - jobs
-        if again < 0 or (again and system is ROTA):
+        if again < 0 or (again and system in {ROTA, ROTA_ALONE}):
             raise SystemExit(f"bench: {system.name} inserted {jobs + again} rows for {jobs} jobs")
         self.record(system.name, "insert", jobs, per_s=jobs / (last - result["begun"]), again=again)
 
@@ -405,6 +409,8 @@ def verdict(run: Run, peers: Sequence[System]) -> None:
         run.report.add("Rota compared with each peer", peer=peer.name, **row)
     if row := contests(run, CELERY_ON_ROTA.name, "celery"):
         run.report.add("Celery's tasks on Rota, compared with Celery", **row)
+    if row := contests(run, ROTA_ALONE.name, "pgqueuer"):
+        run.report.add("Rota with Postgres alone, compared with PgQueuer", **row)
 
 
 def contests(run: Run, system: str, peer: str) -> dict[str, Any]:
@@ -449,7 +455,8 @@ def main() -> None:
     options.peers = common.chosen("--peers", options.peers, names.split(","))
     options.only = common.chosen("--only", options.only, MEASURES)
     peers = [peer for peer in PEERS if peer.name in options.peers]
-    systems = [ROTA, *([CELERY_ON_ROTA] if "celery" in options.peers else []), *peers]
+    rivals = {"celery": CELERY_ON_ROTA, "pgqueuer": ROTA_ALONE}
+    systems = [ROTA, *(rivals[name] for name in options.peers if name in rivals), *peers]
     try:
         venv.ensure_tools(PEERS_PYTHON.parent.parent, REQUIREMENTS)
     except Missing as error:

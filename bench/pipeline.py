@@ -20,7 +20,7 @@ from __future__ import annotations
 import json
 import sys
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from itertools import product
 from typing import TYPE_CHECKING
 
@@ -32,6 +32,7 @@ from rota.sched.broker.topology import work_queue
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Callable, Iterator
 
 FLOOR = ROOT / "bench" / "floor"
 FLOOR_SPAN = "select count(*) / extract(epoch from max(finished_at) - min(claimed_at))::float8 from history"
@@ -87,15 +88,24 @@ class Product:
     def _fired(self) -> float:
         """Measure from the first claim until the broker has all jobs."""
         self.bench.wait("the last claim", lambda: not self.bench.value(UNCLAIMED), 0.02)
-        with pika.BlockingConnection(pika.URLParameters(self.bench.broker)) as connection:
-            channel, messages, still = connection.channel(), -1, 0
+        with self._counting() as counted:
+            messages, still = -1, 0
             while still < 25:  # the number of bundles is unknown, so wait until no more arrive
-                count = channel.queue_declare(work_queue(QUEUE), passive=True).method.message_count or 0
-                if count != messages:
+                if (count := counted()) != messages:
                     messages, still, last = count, 0, self.bench.value(NOW)
                 still += 1
                 time.sleep(0.02)
         return float(self.jobs / (last - self.bench.value(FIRST_CLAIM)))
+
+    @contextmanager
+    def _counting(self) -> Iterator[Callable[[], int]]:
+        """Yield a function that counts the messages."""
+        if self.bench.broker == "store":
+            yield lambda: self.bench.value("select count(*) from rota.message")
+            return
+        with pika.BlockingConnection(pika.URLParameters(self.bench.broker)) as connection:
+            channel = connection.channel()
+            yield lambda: channel.queue_declare(work_queue(QUEUE), passive=True).method.message_count or 0
 
     def _drained(self) -> float:
         """Measure from the first begin to the last finish."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
+from rota.sched.broker.postgres import statements as broker
 from rota.sched.store.postgres.jobs import begin_and_end, claim, fire_schedules, submit
 from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import members, sweep
@@ -18,8 +19,8 @@ if TYPE_CHECKING:
 
     import psycopg
 
-_MODULES = (fire_schedules, claim, begin_and_end, submit, sweep, members, lists)
-_CONSTANT = re.compile(r"-?(%\(\w+\)s|%s|\$\d+|'[^']*'|\b\d+(\.\d+)?\b|\b(null|true|false)\b)", re.IGNORECASE)
+_MODULES = (fire_schedules, claim, begin_and_end, submit, sweep, members, lists, broker)
+_CONSTANT = re.compile(r"-?(%\(\w+\)[sb]|%s|\$\d+|'[^']*'|\b\d+(\.\d+)?\b|\b(null|true|false)\b)", re.IGNORECASE)
 _EXTRACT = re.compile(r"extract\((\w+|\$\d+)(?=\s)")
 _COUNTED = """
 select query, calls, rows, total_exec_time, shared_blks_hit + shared_blks_read, wal_bytes, wal_records, wal_fpi
@@ -31,6 +32,8 @@ FRAME = "begin, set, commit"
 """The name for all statements that begin, configure or end a transaction."""
 SWEEP = ("turn", "lost", "requeue", "cancel", "poison", "expire", "again")
 """The statements of a sweep, by name."""
+BROKERS = ("publish", "take", "announce", "pass_on", "give_back", "depths")
+"""The frequent statements of the broker in the store."""
 
 
 class Counted(NamedTuple):

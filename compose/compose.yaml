@@ -1,6 +1,7 @@
 # The stack as containers: Postgres, RabbitMQ, two schedulers, two workers that run the demo app.
 #
 #   docker compose -f compose/compose.yaml up --build --wait
+#   docker compose -f compose/compose.yaml --profile postgres up --build --wait    # the same without RabbitMQ
 #
 # Docker publishes the servers on free ports of 127.0.0.1; `docker compose port` shows them, and ROTA_..._PORT fixes them.
 # The default passwords are for development only. Elsewhere, set all five ROTA_..._PASSWORD of the service `users`.
@@ -9,6 +10,7 @@ name: rota
 
 x-member: &member
   image: ${ROTA_IMAGE:-rota:dev}
+  profiles: &default ["", rabbitmq]  # the empty name is active unless you choose a profile
   environment: &settings
     ROTA_STORE: postgresql://rota_owner@postgres:5432/rota
     ROTA_BROKER: amqp://rota_member@rabbitmq:5672/
@@ -61,6 +63,7 @@ services:
 
   rabbitmq:
     image: rabbitmq:${ROTA_RABBITMQ_VERSION:-4-management}
+    profiles: *default
     # RabbitMQ stores its data by node name, so without a fixed host name a new container would start empty.
     hostname: rabbitmq
     environment:
@@ -82,7 +85,7 @@ services:
 
   users:
     <<: *member
-    build:  # the other services use the same image
+    build: &build  # the other services use the same image
       context: ..
       dockerfile: compose/Dockerfile
     command: ["python", "rights.py", "create"]
@@ -130,6 +133,46 @@ services:
       PGPASSWORD: ${ROTA_WORKER_PASSWORD:-rota}
 
   worker-2: *worker
+
+  # The profile `postgres`.
+
+  alone-setup:
+    <<: *member
+    profiles: [postgres]
+    build: *build
+    command: >-
+      sh -c 'python rights.py create && export ROTA_STORE=postgresql://rota_owner@postgres:5432/rota PGPASSWORD="$$ROTA_OWNER_PASSWORD"
+      && rota migrate && python app.py && python rights.py grant'
+    environment:
+      ROTA_STORE: postgresql://admin@postgres:5432/rota
+      ROTA_BROKER: store
+      PGPASSWORD: ${ROTA_POSTGRES_PASSWORD:-rota}
+      ROTA_OWNER_PASSWORD: ${ROTA_OWNER_PASSWORD:-rota}
+      ROTA_WORKER_PASSWORD: ${ROTA_WORKER_PASSWORD:-rota}
+    restart: "no"
+    depends_on:
+      postgres: {condition: service_healthy}
+    healthcheck: {disable: true}
+
+  alone-scheduler: &alone
+    <<: *member
+    profiles: [postgres]
+    command: ["rota", "scheduler"]
+    environment:
+      ROTA_STORE: postgresql://rota_owner@postgres:5432/rota
+      ROTA_BROKER: store
+      PGPASSWORD: ${ROTA_OWNER_PASSWORD:-rota}
+    depends_on:
+      alone-setup: {condition: service_completed_successfully}
+    deploy: {replicas: 2}
+
+  alone-worker:
+    <<: *alone
+    command: ["rota", "worker"]
+    environment:
+      ROTA_STORE: postgresql://rota_worker@postgres:5432/rota
+      ROTA_BROKER: store
+      PGPASSWORD: ${ROTA_WORKER_PASSWORD:-rota}
 
 volumes:
   postgres:

@@ -58,8 +58,8 @@ def tools(services: Services, _options: argparse.Namespace) -> int:
     return 0
 
 
-def _install(services: Services) -> None:
-    store, broker = os.environ.get("ROTA_TEST_STORE"), os.environ.get("ROTA_TEST_BROKER")
+def _install(services: Services, *, amqp: bool = True) -> None:
+    store, broker = os.environ.get("ROTA_TEST_STORE"), os.environ.get("ROTA_TEST_BROKER") or not amqp
     if (store and broker) or services.containers.usable():
         return
     if not store:
@@ -108,21 +108,22 @@ def run(services: Services, options: argparse.Namespace) -> int:
 
 
 def demo(services: Services, options: argparse.Namespace) -> int:
-    """Run the demo on the embedded store and broker, or on Postgres and RabbitMQ."""
+    """Run the demo on the embedded store and broker, on Postgres alone, or on Postgres and RabbitMQ."""
     stack = options.stack or "embedded"
-    if stack not in {"embedded", "servers"}:
+    if stack not in {"embedded", "postgres", "servers"}:
         print(
-            f"there is no stack {stack!r}: use STACK=embedded, which is the default, or STACK=servers", file=sys.stderr
+            f"there is no stack {stack!r}: use STACK=embedded, which is the default, STACK=postgres or STACK=servers",
+            file=sys.stderr,
         )
         return 2
     with services.locked():
-        if stack == "servers":
-            _install(services)
+        if stack != "embedded":
+            _install(services, amqp=stack == "servers")
         python = str(venv.ensure_demo(ROOT) / "bin" / "python")
     env = {name: value for name, value in os.environ.items() if name != "ROTA_METRICS"}  # it needs an extra
     if stack == "embedded":
         return foreground.run([python, str(ROOT / "compose" / "demo" / "embedded.py")], env)
-    with services.use() as urls:
+    with services.use(amqp=stack == "servers") as urls:
         command = [python, str(ROOT / "compose" / "demo" / "demo.py")]
         return foreground.run(command, {**env, **urls.environment()}, services.pids)
 

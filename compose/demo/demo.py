@@ -1,5 +1,7 @@
 """Run Rota end to end for half a minute, with failures on purpose. `make demo STACK=servers` runs this script.
 
+With `STACK=postgres`, the broker is the store, and no job comes by AMQP.
+
 The demo submits jobs by the Python API, the command line and AMQP, and adds schedules in several time zones. Some
 handlers fail. The demo kills a worker and a scheduler (SIGKILL) while they have runs in flight. It also freezes a worker
 past its lease and wakes it up again. Finally, it checks that each acknowledged job had exactly one effect.
@@ -59,7 +61,9 @@ class Demo:
 
     def run(self) -> dict[str, Any]:
         """Submit jobs, cause failures, wait for all jobs to end, and return the figures."""
-        self.log("starting two schedulers and two workers on Postgres and RabbitMQ (lease 4 s, heartbeat 1 s)")
+        amqp = self.broker != "store"
+        servers = "Postgres and RabbitMQ" if amqp else "Postgres alone"
+        self.log(f"starting two schedulers and two workers on {servers} (lease 4 s, heartbeat 1 s)")
         self.members.rota("migrate")
         prepare(self.store)
         for kind in ("scheduler", "worker", "scheduler", "worker"):
@@ -75,7 +79,7 @@ class Demo:
         threads = [
             self.thread(by_api, self.store, self.acks),
             self.thread(by_cli, self.members, self.acks),
-            self.thread(by_amqp, self.broker, self.acks),
+            *([self.thread(by_amqp, self.broker, self.acks)] if amqp else []),
             self.thread(self.faults),
         ]
         while any(t.is_alive() for t in threads):
@@ -240,13 +244,15 @@ class Demo:
 def main() -> int:
     """Run the demo on a new database and vhost. Stop all members and remove both at the end, also after a signal."""
     server, broker = os.environ["ROTA_TEST_STORE"], os.environ["ROTA_TEST_BROKER"]
-    management = Management(broker, os.environ.get("ROTA_TEST_BROKER_MANAGEMENT", ""))
+    management = None if broker == "store" else Management(broker, os.environ.get("ROTA_TEST_BROKER_MANAGEMENT", ""))
     name = f"rota_demo_{os.getpid()}_{secrets.token_hex(3)}"
     demo, done = None, False
     progress = Progress("rota demo")
     try:
         with signals.raised(), progress:
-            demo = Demo(create_database(server, name), management.create_vhost(name), progress)
+            demo = Demo(
+                create_database(server, name), management.create_vhost(name) if management else broker, progress
+            )
             figures = demo.run()
             done = True
     except signals.Interrupted as interrupted:
@@ -255,7 +261,8 @@ def main() -> int:
         with signals.ignored():
             codes = demo.close(40.0 if done else 3.0) if demo else {}
             drop_database(server, name)
-            management.delete_vhost(name)
+            if management:
+                management.delete_vhost(name)
     progress.summary(figures, demo.acks.errors)
     if any(codes.values()):
         progress.console.print(f"some members failed to drain: {codes} (exit code by process id)")

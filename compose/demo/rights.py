@@ -34,6 +34,8 @@ def create(db: psycopg.Connection) -> None:
         db.execute(sql.SQL("alter role {} password {}").format(sql.Identifier(role), password))
     db.execute("grant create on database rota to rota_owner")
     db.execute("grant create on schema public to rota_owner")  # for the tables of the demo app
+    if os.environ.get("ROTA_BROKER") == "store":
+        return
     broker = Management(f"amqp://rota:{quote(os.environ['ROTA_RABBITMQ_PASSWORD'], safe='')}@rabbitmq")
     broker.request("PUT", "/api/users/rota_member", {"password": os.environ["ROTA_MEMBER_PASSWORD"], "tags": ""})
     broker.request("PUT", "/api/permissions/%2F/rota_member", PERMISSIONS)

@@ -5,6 +5,7 @@ Each fault first submits its bait: jobs that it can hit. Then it waits for a lim
 
 from __future__ import annotations
 
+import asyncio
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +15,9 @@ import clocks
 import pika
 from pika.exceptions import AMQPError
 from plan import LEASE, QUEUES, Batch, Job
+from rota.sched.broker import open_broker
+from rota.sched.broker.messages import Delivery, Outgoing, Publish
+from rota.sched.broker.topology import JOBS
 from rota.sched.broker.work import decode
 from rules import Rules
 from servers.small_disk import SmallDiskPostgres
@@ -213,7 +217,7 @@ class Faults:
     # Connections and messages.
 
     def _cut(self, fault: Fault, hit: Hit) -> None:
-        store = fault.pick < 0.5
+        store = fault.pick < 0.5 or self.world.alone
         proxy = self.world.store_proxy if store else self.world.broker_proxy
         every = fault.amount < 0.3
         after = int(fault.amount * LONGEST_CUT)
@@ -228,7 +232,10 @@ class Faults:
                     _publish(channel, queue, body)
                 channel.basic_ack(tag)
 
-        self._intercept(fault, hit, twice)
+        if self.world.alone:
+            self._intercept_in_store(fault, hit, copies=2)
+        else:
+            self._intercept(fault, hit, twice)
         hit.what = f"duplicated messages: {hit.what}"
 
     def _delay(self, fault: Fault, hit: Hit) -> None:
@@ -238,8 +245,35 @@ class Faults:
                 _publish(channel, queue, body)
                 channel.basic_ack(tag)
 
-        self._intercept(fault, hit, later)
+        if self.world.alone:
+            self._intercept_in_store(fault, hit, seconds=HELD * fault.amount)
+        else:
+            self._intercept(fault, hit, later)
         hit.what = f"delayed messages by {HELD * fault.amount:.1f} s: {hit.what}"
+
+    def _intercept_in_store(self, fault: Fault, hit: Hit, copies: int = 1, seconds: float = 0.0) -> None:
+        """Consume some messages of a work queue in the store, and publish `copies` of each after `seconds`."""
+        queue, count = f"rota.q.{QUEUES[int(fault.pick * len(QUEUES))]}", 1 + int(fault.amount * 20)
+        broker = open_broker("store", store=self.world.database.url, lease=2 * HELD)
+        taken: list[Delivery] = []
+
+        async def tamper() -> None:
+            consumer, publisher = broker.consumer("chaos"), broker.publisher("chaos")
+            await asyncio.gather(consumer.start(), publisher.start())
+            await consumer.consume(queue, count, taken.append)
+            await asyncio.sleep(TAKE)
+            await consumer.cancel()
+            await asyncio.to_thread(
+                self._aim, hit, OF_JOBS, [work.job_id for each in taken for work in decode(each.body)]
+            )
+            await asyncio.sleep(seconds)
+            for each in taken:
+                outcomes = {await publisher.send(Outgoing(JOBS, queue, each.body, "copy")) for _ in range(copies)}
+                (consumer.ack if outcomes == {Publish.CONFIRMED} else consumer.nack)(each)
+            await asyncio.gather(consumer.close(), publisher.close())
+
+        asyncio.run(tamper())
+        hit.what = f"{len(taken)}"
 
     def _intercept(
         self, fault: Fault, hit: Hit, tamper: Callable[[BlockingChannel, str, list[tuple[int, bytes]]], None]

@@ -150,7 +150,7 @@ class Canceller:
 
     def _cancel(self, client: Client, job_id: str) -> None:
         self._count += 1
-        if self._count % 2:
+        if self._count % 2 or self._world.alone:
             retry_until_answered(self._world, lambda: client.cancel(job_id, running=True, reason=WHY))
         else:
             self._amqp.send(Command(f"cancel-{job_id}", "job.cancel", {"id": job_id, "running": True, "reason": WHY}))

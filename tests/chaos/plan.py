@@ -76,6 +76,8 @@ Rota loses by itself, so these kinds are optional."""
 RECONCILE = 10.0
 USUAL = tuple(kind for kind in KINDS if kind not in {"cluster", "failover", *LOSING})
 """The default kinds. `cluster` and `failover` are optional, because they install RabbitMQ 4 and Patroni, and run three nodes."""
+OF_RABBITMQ = ("broker", "cluster", *LOSING)
+"""The kinds that do not exist with Postgres alone."""
 OF_ONE_SERVER = ("postgres", "disk_full", "cut")
 """The kinds that need a single Postgres, and so do not go with `failover`."""
 

@@ -50,7 +50,7 @@ from app import service  # noqa: E402
 from batches import Batches  # noqa: E402
 from faults import Faults  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
-from plan import JOBS_PER_SECOND, KINDS, LOSING, OF_ONE_SERVER, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
+from plan import JOBS_PER_SECOND, KINDS, LOSING, OF_ONE_SERVER, OF_RABBITMQ, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
 from releases import Releases  # noqa: E402
 from rota import Client, Unreachable  # noqa: E402
@@ -113,7 +113,8 @@ class Run:
         self.acks = Acknowledged()
         self.accounts = Accounts(self.acks, world.database.rows)
         self.amqp = AmqpSender(world, self.acks)
-        self.senders: dict[str, ApiSender | AmqpSender] = {"api": ApiSender(world, self.acks), "amqp": self.amqp}
+        second = ApiSender(world, self.acks) if world.alone else self.amqp
+        self.senders: dict[str, ApiSender | AmqpSender] = {"api": ApiSender(world, self.acks), "amqp": second}
         self.canceller = Canceller(world, self.acks, self.amqp)
         self.releases = Releases(world, self.acks)
         self.batches = Batches(world.store_url, world.database.rows, plan.seed, plan.seconds)
@@ -251,7 +252,7 @@ class Run:
                 continue
             fixed = {**args, "fixed": True} if handler in FIXED else None
             self._redrives += 1
-            if self._redrives % 2:
+            if self._redrives % 2 or self.world.alone:
                 with suppress(Unreachable):
                     self._count_redriven(len(self.client.redrive(run, args=fixed)))
             else:
@@ -355,8 +356,9 @@ def main() -> int:
     options = _options()
     kinds = tuple(kind for kind in KINDS if kind in options.faults)
     progress = Progress(f"rota chaos, seed {options.seed}")
+    servers = {"rabbitmq4": options.rabbitmq4, "alone": options.postgres_alone, "pooler": options.pooler}
     try:
-        with signals.raised(), progress, open_world(progress, kinds, rabbitmq4=options.rabbitmq4) as world:
+        with signals.raised(), progress, open_world(progress, kinds, **servers) as world:
             plan = draw(options.seed, options.seconds, options.jobs, world.kinds)
             progress.log(f"seed {plan.seed}: {len(plan.faults)} faults in {plan.seconds:.0f} s")
             run = Run(world, plan, progress)
@@ -394,14 +396,21 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--jobs", type=int, help=f"number of one-off jobs (default {JOBS_PER_SECOND} per second)")
     parser.add_argument("--seed", type=int, help="seed for jobs and faults (default: random)")
     parser.add_argument(
-        "--faults", default=",".join(USUAL), help="kinds of faults, separated by commas; `usual` is the default ones"
+        "--faults", default="usual", help="kinds of faults, separated by commas; `usual` is the default ones"
     )
     parser.add_argument("--rabbitmq4", action="store_true", help="use RabbitMQ 4 as the single broker")
+    parser.add_argument("--postgres-alone", action="store_true", help="use the broker in the store, and no RabbitMQ")
+    parser.add_argument("--pooler", action="store_true", help="put a PgBouncer in front of the single Postgres")
     parser.add_argument("--keep-logs", action="store_true", help="keep the members' logs even if nothing failed")
     options = parser.parse_args()
     if options.seconds < SHORTEST:
         parser.error(f"--seconds {options.seconds:g} is too short for all kinds of faults: use at least {SHORTEST}")
-    options.faults = options.faults.replace("usual", ",".join(USUAL)).split(",")
+    impossible = set(OF_RABBITMQ) if options.postgres_alone else set()
+    options.faults = options.faults.replace("usual", ",".join(set(USUAL) - impossible)).split(",")
+    if clash := set(options.faults) & impossible:
+        parser.error(f"the faults {', '.join(sorted(clash))} need RabbitMQ: run them without --postgres-alone")
+    if options.pooler and "failover" in options.faults:
+        parser.error("--pooler needs a single Postgres: run failover without it")
     if unknown := set(options.faults) - set(KINDS):
         parser.error(f"unknown faults {', '.join(sorted(unknown))}: choose from {', '.join(KINDS)}")
     if "failover" in options.faults and (clash := set(options.faults) & set(OF_ONE_SERVER)):

@@ -25,7 +25,7 @@ from crew import Crew, kill_leftovers
 from failover import Failovers
 from plan import ACK_TIMEOUT, LOSING, RECONCILE
 from proxy import Proxy
-from servers import Missing, NotReady, Postgres, RabbitMQ, signals
+from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, signals
 from servers.cluster import Cluster
 from servers.instance import remove
 from servers.patroni import Patroni
@@ -51,6 +51,8 @@ STORE_BACK = 120.0
 """Seconds that a query of the chaos run itself waits for Postgres to restart."""
 START = 120.0
 """Seconds until the members must have started."""
+POOL = 60
+"""The connections of the pooler. Every slot of the workers can have a transaction open."""
 
 
 class Database:
@@ -82,7 +84,12 @@ class Database:
 class World:
     """The servers, their proxies, and the members. Create it with `open_world`."""
 
-    def __init__(self, folder: Path, progress: Progress, kinds: tuple[str, ...], *, rabbitmq4: bool) -> None:
+    def __init__(
+        self, folder: Path, progress: Progress, kinds: tuple[str, ...], *, rabbitmq4: bool, alone: bool, pooler: bool
+    ) -> None:
+        self.alone = alone
+        """Whether the broker is in the store."""
+        self._pooler = pooler
         self.progress = progress
         self.kinds = kinds
         self.postgres = (SmallDiskPostgres if "disk_full" in kinds else Postgres)(folder / "postgres")
@@ -105,15 +112,10 @@ class World:
     def start(self, stack: ExitStack) -> None:
         """Start servers, proxies and members, and create the schema. `stack` ends all of them."""
         own_url = self._start_patroni(stack) if "failover" in self.kinds else self._start_single(stack)
-        self.progress.log(f"starting {self.rabbitmq.name}")
-        stack.callback(self.rabbitmq.destroy)
-        self.rabbitmq.start()
-        self.broker_up.set()
         self.database = Database(own_url)
-        self.broker_proxy = stack.enter_context(Proxy(*(node.port("amqp") for node in self.nodes)))
-        self.broker_url = _through(self.rabbitmq.url, self.broker_proxy.port)
-        all_nodes = ";".join(node.url for node in self.nodes)
-        self.crew = Crew(self.store_url, all_nodes if self.failovers else self.broker_url, self.logs, self.database)
+        self.crew = Crew(
+            self.store_url, "store" if self.alone else self._start_rabbitmq(stack), self.logs, self.database
+        )
         stack.callback(self.crew.end)
         if {*LOSING} & {*self.kinds}:
             self.crew.env["ROTA_RECONCILE_AFTER"] = str(RECONCILE)
@@ -125,6 +127,16 @@ class World:
         self.progress.log("starting the members")
         if not self.crew.start_all(self._clocks()) or not self.reaches(self._working, START):
             raise NotReady(f"the members did not start within {START:.0f} s: see {self.kept_logs}")
+
+    def _start_rabbitmq(self, stack: ExitStack) -> str:
+        """Start the broker, and return the members' URL."""
+        self.progress.log(f"starting {self.rabbitmq.name}")
+        stack.callback(self.rabbitmq.destroy)
+        self.rabbitmq.start()
+        self.broker_up.set()
+        self.broker_proxy = stack.enter_context(Proxy(*(node.port("amqp") for node in self.nodes)))
+        self.broker_url = _through(self.rabbitmq.url, self.broker_proxy.port)
+        return ";".join(node.url for node in self.nodes) if self.failovers else self.broker_url
 
     def _start_patroni(self, stack: ExitStack) -> str:
         """Start the cluster, set the members' URL, and return the URL without proxies."""
@@ -148,7 +160,13 @@ class World:
         self.progress.log(f"starting {self.postgres.name}")
         stack.callback(self.postgres.destroy)
         self._start_postgres()
-        self.store_proxy = stack.enter_context(Proxy(self.postgres.port("postgres")))
+        port = self.postgres.port("postgres")
+        if self._pooler:
+            pooler = PgBouncer(self._folder / "pgbouncer", self.postgres.url, pool=POOL)
+            stack.callback(pooler.destroy)
+            pooler.start()
+            port = pooler.port("pgbouncer")
+        self.store_proxy = stack.enter_context(Proxy(port))
         self.store_url = _through(self.postgres.url, self.store_proxy.port)
         return self.postgres.url
 
@@ -196,7 +214,7 @@ class World:
 
 
 @contextmanager
-def open_world(progress: Progress, kinds: tuple[str, ...], *, rabbitmq4: bool = False) -> Iterator[World]:
+def open_world(progress: Progress, kinds: tuple[str, ...], **servers: bool) -> Iterator[World]:
     """Start a world for these kinds of faults. Stop and remove it at the end, also after a signal.
 
     Raises `Missing` if a server cannot be installed. Faults that are impossible on this machine are logged and removed from
@@ -209,7 +227,7 @@ def open_world(progress: Progress, kinds: tuple[str, ...], *, rabbitmq4: bool = 
     stack = ExitStack()
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        world = World(folder, progress, kinds, rabbitmq4=rabbitmq4)
+        world = World(folder, progress, kinds, **servers)
         try:
             world.start(stack)
             yield world
@@ -238,6 +256,7 @@ def _sweep() -> None:
             for server in (SmallDiskPostgres(folder / "postgres"), RabbitMQ(folder / "rabbitmq"), _cluster(folder)):
                 server.destroy()
             _node4(folder).destroy()
+            PgBouncer(folder / "pgbouncer", "").destroy()
             Patroni(folder / "patroni").destroy()
             remove(folder)
 

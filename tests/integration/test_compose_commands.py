@@ -26,9 +26,9 @@ ROTA = str(Path(sys.executable).parent / "rota")
 
 
 def commands() -> dict[str, list[str]]:
-    """The command of each service that runs Rota. A YAML alias has the command of its anchor."""
+    """The command of each service of the default profile that runs Rota. A YAML alias has the command of its anchor."""
     text = (COMPOSE / "compose.yaml").read_text(encoding="utf-8")
-    services = text[text.index("\nservices:") : text.index("\nvolumes:")]
+    services = text[text.index("\nservices:") : text.index("\n  # The profile `postgres`")]
     found: dict[str, list[str]] = {}
     anchors: dict[str, list[str]] = {}
     for block in re.split(r"\n  (?=[a-z0-9-]+:)", services)[1:]:

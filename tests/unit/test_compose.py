@@ -45,9 +45,12 @@ def test_every_long_running_service_has_a_health_check():
     services = text[text.index("\nservices:") : text.index("\nvolumes:")]
     blocks = re.split(r"\n  (?=[a-z0-9-]+:)", services)[1:]
     for block in blocks:
-        inherited = "<<: *member" in block or block.split(":")[1].strip() in {"*scheduler", "*worker"}
+        inherited = re.search(r"<<: \*(member|alone)", block) or block.split(":")[1].strip() in {
+            "*scheduler",
+            "*worker",
+        }
         assert inherited or "healthcheck:" in block, block
-    assert len(blocks) == 9
+    assert len(blocks) == 12
 
 
 def test_a_member_has_time_to_drain_before_docker_kills_it():

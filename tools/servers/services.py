@@ -68,14 +68,15 @@ class Services:
         self.containers = containers.Compose(root)
 
     @contextlib.contextmanager
-    def use(self, *, rabbitmq4: bool = False, fsync: bool = True) -> Iterator[Urls]:
+    def use(self, *, rabbitmq4: bool = False, fsync: bool = True, amqp: bool = True) -> Iterator[Urls]:
         """Start the servers if necessary, and stop them afterwards unless they are still in use.
 
-        Without `fsync`, a local Postgres is one that never waits for the disk. It starts empty each time. Raises `Missing`, `NotReady`.
+        Without `fsync`, a local Postgres is one that never waits for the disk. It starts empty each time. Without `amqp`, the broker is the store.
+        Raises `Missing`, `NotReady`.
         """
         with self._hold():
             with self.locked():
-                urls = self._start(rabbitmq4=rabbitmq4, fsync=fsync)
+                urls = self._start(rabbitmq4=rabbitmq4, fsync=fsync, amqp=amqp)
             yield urls
 
     @contextlib.contextmanager
@@ -140,8 +141,11 @@ class Services:
     def _keep_file(self) -> Path:
         return self.folder / "services.json"
 
-    def _start(self, *, rabbitmq4: bool, fsync: bool) -> Urls:
-        store, broker = os.environ.get("ROTA_TEST_STORE", ""), os.environ.get("ROTA_TEST_BROKER", "")
+    def _start(self, *, rabbitmq4: bool, fsync: bool, amqp: bool = True) -> Urls:
+        store, broker = (
+            os.environ.get("ROTA_TEST_STORE", ""),
+            os.environ.get("ROTA_TEST_BROKER", "") if amqp else "store",
+        )
         management = os.environ.get("ROTA_TEST_BROKER_MANAGEMENT", "")
         if rabbitmq4 and not broker:
             self.rabbitmq4.start()
