@@ -210,3 +210,14 @@ def test_the_guide_installs_rota_and_its_units_on_a_host(engine):
     script = "\n".join([before, "python -m venv /opt/app/venv", blocks("deploying.md", "sh")[0], after])
     output = docker("run", "--rm", "--volume", f"{ROOT}:/source:ro", "python:3.12-slim", "bash", "-ec", script)
     assert {"rota-worker@.service", "rota-.service.d", "root:600"} <= set(output.split())
+
+
+def test_the_profile_postgres_runs_jobs_without_rabbitmq(engine, monkeypatch):
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", f"{IMAGE}-alone")
+    monkeypatch.setenv("ROTA_IMAGE", IMAGE)
+    monkeypatch.setenv("ROTA_OWNER_PASSWORD", "p@ss/w%rd: #'$x?")
+    alone = Stack(ROOT, "compose/compose.yaml", build=True, profiles=["postgres"])
+    alone.stop()  # a killed test run may have left it
+    with alone:
+        assert set(alone.run("ps", "--services").split()) == {"postgres", "alone-scheduler", "alone-worker"}
+        alone.exec("alone-worker", "rota", "submit", "effect", "--args", '{"key": "first"}', "--wait", "60s")

@@ -37,6 +37,7 @@ nav:
           - docs/guides/backfill.md
           - docs/guides/needs.md
           - docs/guides/stores.md
+          - docs/guides/postgres-alone.md
           - docs/guides/broker.md
           - docs/guides/failover.md
           - docs/guides/permissions.md

@@ -168,8 +168,9 @@ def end(ids: list[str], me: str) -> Transaction[None]:
     """Ends the consumer `me`, or others whose leases have ended. Their messages return to their queues."""
 
     def steps() -> Steps[None]:
-        if ended := (yield Query(_END, {"ids": ids, "me": me})):
-            yield Query(_RELEASE, {"ids": [each for (each,) in ended]})
+        ended = {each for (each,) in (yield Query(_END, {"ids": ids, "me": me}))}
+        if gone := [each for each in ids if each in ended or each == me]:
+            yield Query(_RELEASE, {"ids": gone})
 
     return Transaction("end_consumers", steps, pinned=False)
 
