@@ -126,7 +126,7 @@ PARTS = (
          "In a sandbox, the test's thread serves the ORM's async methods, because only it sees the data of a `TestCase`."),
     Part("celery.app.trace", "build_tracer(name,task,hostname,app) setup_worker_optimizations(app,hostname) task_has_custom(task,attr)", (_CELERY,),
          "Celery's own tracer runs each task, so that its signals, hooks, canvas and results stay as they are."),
-    Part("celery._state", "_set_task_join_will_block(blocks) _get_active_apps", (_CELERY,),
+    Part("celery._state", "_set_task_join_will_block(blocks) _get_active_apps get_current_app", (_CELERY,),
          "As in Celery's pool, a task that waits for another one gets an error instead of a deadlock. A sender in any thread finds its app."),
     Part("asyncio", "_get_running_loop _set_running_loop", (_CELERY,),
          "The signals of Celery's worker come outside an event loop, in the thread of the tasks."),

@@ -130,7 +130,7 @@ class Policy:
 
     def to_json(self) -> dict[str, Any]:
         """Returns the fields that are set. The store keeps this form, and `from_json` reads it."""
-        return given({f.name: getattr(self, f.name) for f in fields(self)})
+        return {name: value for name in _FIELDS if (value := getattr(self, name)) is not None}
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any] | None) -> Policy:
@@ -152,6 +152,7 @@ class Policy:
         return Retry(**numbers, on=handlers.on, never=handlers.never)
 
 
+_FIELDS = tuple(each.name for each in fields(Policy))
 NO_POLICY = Policy()
 """The policy of a job that overrides nothing."""
 

@@ -187,7 +187,7 @@ def test_a_delay_can_last_for_months(celery, start):
 
 
 def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(celery, start, monkeypatch):
-    box, submit, failures = start(), together.plans.submitting, [Unreachable("the answer is lost")]
+    box, submit, failures = start(), together.plans.submitting_each, [Unreachable("the answer is lost")]
 
     def lose_answer(*args):
         ref = yield from submit(*args)
@@ -195,7 +195,7 @@ def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(cele
             raise failures.pop()
         return ref
 
-    monkeypatch.setattr(together.plans, "submitting", lose_answer)
+    monkeypatch.setattr(together.plans, "submitting_each", lose_answer)
     for runs in (3, 1):
         for _ in range(runs):
             celery.note.apply_async(task_id="same")
@@ -535,19 +535,17 @@ def test_the_concurrency_is_that_of_celery(celery, given, expected):
 
 
 def test_threads_share_commits_and_one_taken_id_hinders_no_other_task(celery, start, monkeypatch):
-    box, sizes, real = start(), [], together.plans.submitting
+    box, sizes, real = start(), [], together.plans.submitting_each
     line = together._lines.get()
     monkeypatch.setattr(together, "SHARE_SECONDS", BOUND)
-    monkeypatch.setattr(together, "plans", mock.Mock(submitting=lambda *a: sizes.append(len(a[1])) or real(*a)))
+    monkeypatch.setattr(together, "plans", mock.Mock(submitting_each=lambda *a: sizes.append(len(a[1])) or real(*a)))
     monkeypatch.setattr("rota.contrib.celery.sending._get_active_apps", lambda: [celery])
     for ids in ("abc", "cde"):
-        line.busy = True
+        line.leader, line.served = object(), 3
         with ThreadPoolExecutor(3) as pool:
             sent = [pool.submit(celery.note.apply_async, [name], task_id=name, countdown=9) for name in ids]
             until(lambda: len(line.waiting) == 3)
-            with line.ended:
-                line.busy = False
-                line.ended.notify_all()
+            line.waiting[0].woken.put(None)
         assert [each.result().id for each in sent] == list(ids)
     assert sizes == [3, 3]
     box.advance("1m")

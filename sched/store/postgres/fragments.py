@@ -54,6 +54,13 @@ def quoted(values: Iterable[str]) -> str:
     return array(f'"{value}"' for value in escaped)
 
 
+def quoted_or_null(values: Sequence[str | None]) -> str | None:
+    """Like `quoted`, for texts that are often all None. `unnest` pads a missing array with nulls."""
+    if values.count(None) == len(values):
+        return None
+    return text_array("null" if value is None else quoted([value])[1:-1] for value in values)
+
+
 def repeating(values: Sequence[object]) -> str:
     """Like `array`, for times, numbers, short texts and None. Most values of a batch are equal, so each is formatted once."""
     texts = {value: quoted([value])[1:-1] if isinstance(value, str) else f'"{value}"' for value in set(values)}

@@ -80,6 +80,7 @@ class PostgresStore(Base):
 
     dialect = "postgresql"
 
+    submit_each = submit.submit_each
     submit = submit.submit
 
     with_edges = staticmethod(needs.with_edges)

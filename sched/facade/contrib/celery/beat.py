@@ -207,7 +207,7 @@ def _destination(celery: Any, route: Mapping[str, Any]) -> tuple[str, dict[str, 
         key or queue.routing_key or celery.conf.task_default_routing_key,
     )
     with Connection(transport=Transport) as connection:
-        queues = connection.default_channel._queues(exchange, key)  # noqa: SLF001 - the rule for every other message
+        queues = connection.default_channel._queues(celery, exchange, key)  # noqa: SLF001 - the rule for every other message
     if len(queues) > 1:
         raise UsageError(f"its route leads to the queues {', '.join(queues)}: write one entry for each queue")
     return queues[0], properties | {"exchange": exchange, "routing_key": key}

@@ -21,6 +21,7 @@ import json
 import math
 import re
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from celery.app.task import Context
@@ -46,6 +47,7 @@ _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 _canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode
 
 
+@lru_cache(maxsize=4096)
 def name_of(text: str) -> str:
     """Rota's name for a task, a queue or a schedule: `shop-tasks-send` for `shop.tasks.send`."""
     if _PLAIN_NAME.fullmatch(text):

@@ -16,8 +16,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
-from celery import current_app
-from celery._state import _get_active_apps
+from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages, together
 from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import Conflict, NotFound
@@ -48,9 +47,8 @@ class Sent:
     timeout: float | None
 
     @classmethod
-    def of(cls, message: Mapping[str, Any], queue: str) -> Sent:
+    def of(cls, celery: Any, message: Mapping[str, Any], queue: str) -> Sent:
         headers = message["headers"]
-        celery = sending_app()
         task = celery.tasks.get(headers["task"]) if celery.finalized or celery.autofinalize else None
         arguments = messages.pack(message, () if task is None else parameters(task))
         call = Call(name_of(headers["task"]), arguments, name_of(queue))
@@ -98,9 +96,9 @@ SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
 
 def sending_app() -> Any:
     """The app of Celery that uses the transport. In a thread that has not created it, Celery's current app is an empty one."""
-    if current_app.conf.broker_transport:
-        return current_app
-    return next((app for app in list(_get_active_apps()) if "rota." in str(app.conf.broker_transport)), current_app)
+    if (current := get_current_app()).conf.broker_transport:
+        return current
+    return next((app for app in list(_get_active_apps()) if "rota." in str(app.conf.broker_transport)), current)
 
 
 @lru_cache(maxsize=4096)

@@ -1,27 +1,40 @@
-"""Lets the threads of a process store their tasks in one commit. They share one connection, so each would wait for the commits of all others."""
+"""Lets the threads of a process store their tasks in one commit. They share one connection, so each would wait for the commits of all others.
+
+One sender at a time leads: it stores its own job, and those of others that wait. It takes only half of all senders, so that the rest
+can prepare their next tasks while the store waits for its disk.
+"""
 
 from __future__ import annotations
 
 import threading
-from collections import deque
 from contextlib import suppress
+from dataclasses import dataclass, field
+from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
-from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.errors import UsageError
 from rota.sched.client import default, plans
+from rota.sched.model.job import JobRef
 from rota.sched.store.shared_links import SHARE_SECONDS, PerProcess
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
 
 
-class _Line:
-    """The jobs that wait for a commit. Each has a list that gets an item once the job is stored."""
+@dataclass(eq=False, slots=True)
+class _Sender:
+    job: NewJob
+    stored: bool = False
+    woken: SimpleQueue[None] = field(default_factory=SimpleQueue)
 
+
+class _Line:
     def __init__(self) -> None:
-        self.waiting: deque[tuple[NewJob, list[bool]]] = deque()
-        self.busy = False
-        self.ended = threading.Condition()
+        self.lock = threading.Lock()
+        self.waiting: list[_Sender] = []
+        self.leader: _Sender | None = None
+        self.served = 0
+        """The number of senders in the last commit."""
 
 
 _lines = PerProcess(_Line)
@@ -32,26 +45,30 @@ def store(job: NewJob) -> bool:
 
     After False, the job may or may not be stored. The caller then submits it alone, and so gets its own error.
     """
-    line, stored = _lines.get(), list[bool]()
-    with line.ended:
-        line.waiting.append(entry := (job, stored))
-        if not line.ended.wait_for(
-            lambda: stored or not line.busy, SHARE_SECONDS
-        ):  # a commit may wait for a user's lock
-            with suppress(ValueError):
-                line.waiting.remove(entry)
-            return False
-        if stored or entry not in line.waiting:
-            return bool(stored)
-        batch, line.waiting, line.busy = line.waiting, deque(), True
+    line, me = _lines.get(), _Sender(job)
+    with line.lock:
+        line.waiting.append(me)
+        leader = line.leader = line.leader or me
+    if leader is not me:
+        with suppress(Empty):  # a commit may wait for a user's lock, or a signal may have ended the leader
+            me.woken.get(timeout=SHARE_SECONDS)
+    with line.lock:
+        if me not in line.waiting:
+            return me.stored
+        line.waiting.remove(me)
+        half = (len(line.waiting) + line.served) // 2
+        others, line.waiting, line.leader = line.waiting[:half], line.waiting[half:], me
     try:
         client = default.clients_of(None).blocking
-        with suppress(Refused, UsageError):  # it may be about the job of another thread
-            client._do(plans.submitting(client.store, [job for job, _ in batch], None))  # noqa: SLF001 - each job has its thread's trace
-            for _, each in batch:
-                each.append(True)
+        with suppress(UsageError):  # it may be about the job of another thread
+            answers = client._do(plans.submitting_each(client.store, [each.job for each in (me, *others)]))  # noqa: SLF001 - each job has its thread's trace
+            for each, answer in zip((me, *others), answers, strict=True):
+                each.stored = isinstance(answer, JobRef)
     finally:
-        with line.ended:
-            line.busy = False
-            line.ended.notify_all()
-    return bool(stored)
+        with line.lock:
+            if line.leader is me:
+                line.leader, line.served = next(iter(line.waiting), None), 1 + len(others)
+                others.insert(0, line.leader or me)
+            for each in others:
+                each.woken.put(None)
+    return me.stored

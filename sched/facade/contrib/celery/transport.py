@@ -6,7 +6,7 @@ kombu calls it in the thread of the sender, so the job joins the sender's transa
 from __future__ import annotations
 
 import logging
-import uuid
+import os
 from functools import cache
 from typing import Any, NoReturn
 
@@ -42,11 +42,12 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         """Stores a task's job for each queue of its route, or carries out a revoke. Raises UsageError for anything else."""
+        celery = sending.sending_app()
         if exchange.endswith(".pidbox"):
             _control(
                 serialization.loads(message["body"], message["content-type"], message["content-encoding"], force=True)
             )
-        elif exchange == sending.sending_app().conf.event_exchange:
+        elif exchange == celery.conf.event_exchange:
             _drop_events()
         elif (task := in_protocol_2(message)) is None:
             raise UsageError(
@@ -55,18 +56,16 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             )
         else:
             properties = message["properties"]
-            sent = properties.setdefault(
-                "sent", uuid.uuid4().hex[:12]
-            )  # kombu keeps this dict if it repeats the publish
+            sent = properties.setdefault("sent", os.urandom(6).hex())  # kombu keeps this dict if it repeats the publish
             kept = {name: value for name, value in properties.items() if name not in _LEFT_OUT and _is_plain(value)}
             route = {"exchange": exchange, "routing_key": routing_key, "sent": sent}
-            for queue in self._queues(exchange, routing_key):
-                sending.send(sending.Sent.of({**task, "properties": kept | route}, queue))
+            for queue in self._queues(celery, exchange, routing_key):
+                sending.send(sending.Sent.of(celery, {**task, "properties": kept | route}, queue))
 
-    def _queues(self, exchange: str, key: str) -> list[str]:
+    def _queues(self, celery: Any, exchange: str, key: str) -> list[str]:
         if not exchange:
             return [key]
-        if (queues := list(sending.sending_app().amqp.queues.values())) != self._bound:
+        if (queues := list(celery.amqp.queues.values())) != self._bound:
             for queue in queues:  # in a broker, workers would have bound them
                 queue(self).declare()
             self._bound = queues

@@ -7,6 +7,8 @@ arguments. These have a shorter statement, which takes their common values once.
 
 from __future__ import annotations
 
+import json
+from dataclasses import replace
 from datetime import datetime
 from functools import cache, partial
 from operator import attrgetter
@@ -25,6 +27,7 @@ from rota.sched.store.postgres.fragments import (
     columns,
     late,
     quoted,
+    quoted_or_null,
     sleeps_past,
     sparse,
     text_array,
@@ -45,12 +48,15 @@ _PLAIN = {"id": "uuid", **SUBMITTED, "tick": "timestamptz", "delay": "float8"}
 _KEYED = {"scope": "text", "key": "text", "request": "text"}
 _RECURRING = {"schedule": "jsonb", "name": "text", "due": "timestamptz", "zone_data": "text", "request": "text"}
 """The columns, with their types, for every job, for jobs with a key, and for schedules."""
+_dumps = json.JSONEncoder().encode
 _WRITTEN: dict[str, Callable[[Any], object]] = {
     **dict.fromkeys(("id", "delay"), array),
     **dict.fromkeys(("queue", "handler", "scope", "request"), quoted),
     "args": lambda texts: quoted([for_jsonb(text) for text in texts]),
+    "policy": lambda policies: quoted_or_null([_dumps(each.to_json()) if each else None for each in policies]),
+    "key": quoted_or_null,
 }
-"""Faster ways to write arrays that contain no nulls."""
+"""Faster ways to write arrays."""
 INSERT = f"insert into rota.job (id, part, next_run_at, scheduled_for, {columns(SUBMITTED)}, created_at"
 """The beginning of each insert of a submit. Schedules have further columns."""
 _PART = f"get_byte(uuid_send({{}}), 15) %% {PARTITIONS}"
@@ -202,6 +208,11 @@ def submit(
     return Transaction("submit", steps, pinned=True, single=single)
 
 
+def submit_each(store: Base, jobs: Sequence[NewJob], *, repeated: bool) -> Transaction[list[JobRef | Refused]]:
+    """As `submit`, for jobs without `on_conflict` and `needs` that need not commit together. That saves two round trips."""
+    return replace(submit(store, jobs, repeated=repeated), single=not repeated)
+
+
 def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake: bool) -> Steps[list[JobRef | Refused]]:
     """Stores jobs in rounds. Nearly always, one round is enough.
 
@@ -308,7 +319,6 @@ def _arrays(jobs: Sequence[NewJob], names: Iterable[str], now: datetime | None =
     """The array parameters for these columns of the jobs."""
     values: dict[str, Sequence[Any]] = dict(zip(NewJob._fields, zip(*jobs, strict=True), strict=True))
     values.update(zip(_TIMING, zip(*[_timing(job, now) for job in jobs], strict=True), strict=True))
-    values["policy"] = [Jsonb(each.to_json()) if each else None for each in values["policy"]]
     return {name: _WRITTEN.get(name, sparse)(values[name]) for name in names}
 
 
