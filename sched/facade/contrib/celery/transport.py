@@ -6,7 +6,6 @@ kombu calls it in the thread of the sender, so the job joins the sender's transa
 from __future__ import annotations
 
 import logging
-import os
 from functools import cache
 from typing import Any, NoReturn
 
@@ -14,6 +13,7 @@ from kombu import serialization
 from kombu.transport import virtual
 from rota.contrib.celery import sending
 from rota.contrib.celery.messages import in_protocol_2, name_of
+from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Unreachable, UsageError
 from rota.sched.base.version import __version__
 
@@ -56,7 +56,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             )
         else:
             properties = message["properties"]
-            sent = properties.setdefault("sent", os.urandom(6).hex())  # kombu keeps this dict if it repeats the publish
+            # kombu keeps this dict if it repeats the publish.
+            sent = properties.setdefault("sent", f"{CHANCE.getrandbits(48):x}")
             kept = {name: value for name, value in properties.items() if name not in _LEFT_OUT and _is_plain(value)}
             route = {"exchange": exchange, "routing_key": routing_key, "sent": sent}
             for queue in self._queues(celery, exchange, routing_key):
