@@ -32,7 +32,7 @@ FRAME = "begin, set, commit"
 """The name for all statements that begin, configure or end a transaction."""
 SWEEP = ("turn", "lost", "requeue", "cancel", "poison", "expire", "again")
 """The statements of a sweep, by name."""
-BROKERS = ("publish", "take", "announce", "pass_on", "give_back", "depths")
+BROKERS = ("publish", "hand", "take", "announce", "pass_on", "give_back", "depths")
 """The frequent statements of the broker in the store."""
 
 

@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
 _DEEPEST = 64
-_USUAL = 6
-"""Deeper values are not usual. Otherwise the check of one that has a fault would take the square of its depth."""
 _WIDEST = 1024
 """The largest whole number, in bits."""
 _EXACT = 2**53
@@ -43,28 +41,8 @@ def is_simple(value: object) -> bool:
     return type(value) is int and value.bit_length() <= _WIDEST
 
 
-def _is_usual(value: Any, depth: int) -> bool:
-    """Whether a value consists of simple ones, None and truth values. This is several times as fast as the check that names a fault."""
-    if type(value) is dict:
-        try:
-            keys = "".join(value)
-        except TypeError:
-            return False
-        if not keys.isascii() or "\0" in keys:
-            return False
-        value = value.values()
-    elif type(value) is not list:
-        return depth <= _DEEPEST and (value is None or type(value) is bool or is_simple(value))
-    for item in value:
-        if not (item.isascii() and "\0" not in item if type(item) is str else depth < _USUAL and _is_usual(item, depth + 1)):
-            return False
-    return depth < _DEEPEST
-
-
 def check_json(value: object, path: str, depth: int = 0) -> None:
     """Raises UsageError for a value that JSON or the store cannot hold. `path` is the name of the value in the message."""
-    if _is_usual(value, depth):
-        return
     if depth > _DEEPEST:
         raise UsageError(f"{path[:200]} is nested deeper than {_DEEPEST} levels: pass a reference to it instead")
     if isinstance(value, list):

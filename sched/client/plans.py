@@ -103,7 +103,9 @@ def submitting_each(store: Store, jobs: Sequence[NewJob]) -> Plan[list[JobRef | 
     submit = getattr(store, "submit_each", None) or partial(submit_jobs, store)
     answers: list[JobRef | Refused] = []
     for batch in in_batches(jobs):
-        answers += yield from surely(lambda repeated, batch=batch: submit(batch, repeated=repeated), _how_to_repeat(batch))  # type: ignore[misc]
+        answers += yield from surely(
+            lambda repeated, batch=batch: submit(batch, repeated=repeated), _how_to_repeat(batch)
+        )  # type: ignore[misc]
     return answers
 
 

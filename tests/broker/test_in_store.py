@@ -53,7 +53,7 @@ async def test_the_messages_of_a_consumer_return_when_its_lease_ends_and_it_star
     async with Pair(broker) as pair:
         got = await pair.collect(ack=False)
         await pair.send("held")
-        await until_async(lambda: got)
+        await until_async(lambda: got and db.execute("select from rota.message where holder is not null").rowcount)
         db.execute("delete from rota.consumer")
         await until_async(lambda: len(got) == 2)
         assert (bodies(got), got[1].redelivered) == (["held", "held"], True)
@@ -90,8 +90,8 @@ async def test_a_message_that_returns_comes_before_the_backlog(broker):
 async def test_a_publish_wakes_no_process_that_was_killed_and_tells_of_a_delayed_message(broker, db, no_polls):
     room = json.dumps({MAIL: 0})
     db.execute(
-        "insert into rota.consumer select gen_random_uuid(), now() + interval '1 h', %s, %s from generate_series(1, 50)",
-        [[MAIL], room],
+        "insert into rota.consumer select gen_random_uuid(), now() + interval '1 h', %s, %s, %s from generate_series(1, 50)",
+        [[MAIL], room, [MAIL]],
     )
     async with Pair(broker) as pair:
         got = await pair.collect()
@@ -101,6 +101,27 @@ async def test_a_publish_wakes_no_process_that_was_killed_and_tells_of_a_delayed
             await until_async(lambda count=count: len(got) == count)
         await pair.publisher.send(Outgoing(*delay_route(1, "mail"), b"later", "later"))
         await until_async(lambda: len(got) == 4)
+
+
+@pytest.mark.parametrize("fate", ["held", "lost", "unwanted"])
+async def test_a_message_whose_copy_is_in_the_notification_ends_with_a_holder(broker, db, monkeypatch, fate):
+    monkeypatch.setattr(consumer, "BEAT_SECONDS", 0.05)
+    async with Pair(broker) as pair:
+        copies, take_copy = [], pair.consumer._take_copy
+        pair.consumer._take_copy = lambda *copy: copies.append(copy) or (fate == "held" and take_copy(*copy))
+        got = await pair.collect(ack=False)
+        await until_async(lambda: db.execute("select from rota.consumer where spare <> '{}'").rowcount)
+        await pair.send("two words")
+        await until_async(lambda: copies)
+        if fate == "unwanted":
+            await pair.consumer.cancel()
+            take_copy(*copies[0])
+            await until_async(lambda: db.execute("select from rota.message where redelivered").rowcount)
+            got = await pair.collect(ack=False)
+        await until_async(lambda: got and db.execute("select from rota.message where holder is not null").rowcount)
+        assert (got[0].body, got[0].properties.message_id) == (b"two words", "two words")
+        pair.consumer.ack(got[0])
+        await until_async(lambda: not db.execute("select from rota.message").rowcount)
 
 
 async def test_idle_consumers_share_a_burst_and_one_that_is_full_passes_the_rest_on(broker, db, no_polls):
@@ -169,7 +190,7 @@ def test_looks_and_counts_skip_the_messages_that_an_old_snapshot_keeps(store_url
 
     def cost(low):
         look = json.dumps([{"name": MAIL, "most": 10, "priority": 0, "low": low}])
-        take = pages(statements.TAKE, queues=look, acks="{}", me=uuid.uuid4())
+        take = pages(statements.TAKE, queues=look, acks="{}", copies="{}", me=uuid.uuid4())
         return take + pages(statements.DEPTHS, queues=[MAIL], lows=[low])
 
     db.execute("set enable_seqscan = off; set enable_bitmapscan = off; set jit = off")
@@ -217,7 +238,7 @@ async def test_behind_a_pooler_a_consumer_polls_and_an_empty_look_writes_nothing
         await until_async(lambda: not db.execute("select from rota.message").rowcount)
         with db.transaction():
             look = json.dumps([{"name": MAIL, "most": 10, "priority": 0, "low": 0}])
-            db.execute(statements.TAKE, {"queues": look, "acks": "{}", "me": pair.consumer._me})
+            db.execute(statements.TAKE, {"queues": look, "acks": "{}", "copies": "{}", "me": pair.consumer._me})
             assert db.execute("select pg_current_xact_id_if_assigned()").fetchone() == (None,)
 
 

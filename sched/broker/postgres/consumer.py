@@ -27,6 +27,7 @@ from rota.sched.broker.postgres import statements as sql
 from rota.sched.broker.postgres.link import CLOSE_SECONDS, Stored, StoreLink
 from rota.sched.broker.postgres.marks import Mark
 from rota.sched.broker.topology import DEAD
+from rota.sched.store.postgres.fragments import array
 from rota.sched.store.postgres.jobs.notifications import AGAIN_SECONDS, hear_all
 from rota.sched.store.protocol import PATIENCE
 
@@ -43,7 +44,9 @@ BEAT_SECONDS = 5.0
 FIRST_PAUSE, DEAF_PAUSE = 0.01, 0.1
 """The first pause between two looks, and the longest one without notifications. Each pause is four times the last."""
 LINGER_SECONDS = 0.05
-"""An ack waits this long for a statement that it can join. Delayed messages that are due within this time share a look."""
+"""An ack or a copy waits this long for a statement that it can join. Delayed messages that are due within this time share a look."""
+SPARE = 8
+"""A reader takes copies (`statements.HAND`) while it has room for this many, because more may come before it can say stop."""
 COUNT_SHARE = 0.01
 """The part of its time that a consumer may spend on counting messages. In between, it repeats its last answer."""
 
@@ -63,9 +66,13 @@ class _Reader:
     mark: Mark = field(default_factory=Mark)
 
     @property
+    def free(self) -> int:
+        return self.prefetch - self.unacked
+
+    @property
     def wanted(self) -> int:
         """The number of messages to take now."""
-        return int(min(self.prefetch - self.unacked, math.inf if self.full else self.told))
+        return int(min(self.free, math.inf if self.full else self.told))
 
 
 class StoreConsumer(StoreLink):
@@ -84,11 +91,14 @@ class StoreConsumer(StoreLink):
         self._open_deliveries: dict[int, tuple[int, _Reader]] = {}
         """The id of the message and the reader, by the delivery's tag."""
         self._acks: list[int] = []
+        self._copies: set[int] = set()
+        """The open deliveries that came as copies, until the store knows their holder."""
         self._returns: list[tuple[int, str, str]] = []
         """The id, next queue and properties of each message that was nacked or rejected."""
-        self._announced: tuple[list[str], dict[str, int]] = [], {}
+        self._announced: tuple[list[str], dict[str, int], list[str]] = [], {}, []
         self._waiting: list[asyncio.Future[None]] = []
-        self._beat_at = self._look_at = self._ack_at = 0.0
+        self._beat_at = self._look_at = 0.0
+        self._send_at = math.inf
         self._pause = FIRST_PAUSE
         self._depths: tuple[float, Sequence[str], list[Depth | None]] = 0.0, (), []
 
@@ -126,10 +136,13 @@ class StoreConsumer(StoreLink):
 
     def ack(self, delivery: Delivery) -> bool:
         if (id_ := self._settle(delivery)) is not None:
-            if not self._acks:
-                self._ack_at = time.monotonic() + LINGER_SECONDS
             self._acks.append(id_)
+            self._linger()
         return id_ is not None
+
+    def _linger(self) -> None:
+        self._send_at = min(self._send_at, time.monotonic() + LINGER_SECONDS)
+        self._work.set()
 
     def nack(self, delivery: Delivery) -> bool:
         return self._move(delivery, delivery.queue, {})
@@ -149,6 +162,7 @@ class StoreConsumer(StoreLink):
         if (found := self._open_deliveries.pop(delivery.tag, None)) is None:
             return None
         found[1].unacked -= 1
+        self._copies.discard(found[0])
         self._work.set()
         return found[0]
 
@@ -173,7 +187,7 @@ class StoreConsumer(StoreLink):
 
     def _ended(self) -> None:
         self.epoch += 1
-        self._open_deliveries, self._acks, self._returns = {}, [], []
+        self._open_deliveries, self._acks, self._copies, self._returns = {}, [], set(), []
         for name, old in self._readers.items():
             self._readers[name] = _Reader(old.prefetch, old.on_message, old.priority)
         if self._listener is not None:
@@ -195,10 +209,10 @@ class StoreConsumer(StoreLink):
             for done in waiting:
                 done.set_result(None)
             with suppress(TimeoutError):
-                wakes_at = min(self._beat_at, self._look_at, self._ack_at if self._acks else math.inf)
+                wakes_at = min(self._beat_at, self._look_at, self._send_at)
                 async with asyncio.timeout(wakes_at - time.monotonic()):
                     await self._work.wait()
-        self._ack_at = 0.0
+        self._send_at = 0.0
         await self._announce()
         await self._exchange()
         await self._link.run(sql.end([self._me], self._me))
@@ -206,11 +220,14 @@ class StoreConsumer(StoreLink):
     async def _announce(self) -> None:
         """Renews the lease if that is due, or if the readers have changed. Ends the leases of others that have not done so."""
         room = {name: reader.priority for name, reader in self._readers.items() if not reader.full}
-        now, state, before = time.monotonic(), (list(self._readers), room), self._announced
+        spare = [name for name, priority in room.items() if priority >= 0 and self._readers[name].free >= SPARE]
+        now, state, before = time.monotonic(), (list(self._readers), room, spare), self._announced
         if now < self._beat_at and state == before:
             return
         me, lease = self._me, self._lease
-        renew = sql.run("announce", sql.ANNOUNCE, me=me, lease=lease, queues=state[0], room=json.dumps(room))
+        renew = sql.run(
+            "announce", sql.ANNOUNCE, me=me, lease=lease, queues=state[0], room=json.dumps(room), spare=spare
+        )
         [(known, ended, _)] = await self._link.run(renew)
         if not known:
             raise Unreachable("the lease of this consumer has ended, so its messages have returned to their queues")
@@ -241,26 +258,27 @@ class StoreConsumer(StoreLink):
             for reader in self._readers.values():
                 reader.told = math.inf
         wanted = {name: (reader, most) for name, reader in self._readers.items() if (most := reader.wanted)}
-        if wanted or (self._acks and now >= self._ack_at):
+        if wanted or now >= self._send_at:
             await self._take(wanted)
 
     async def _take(self, wanted: dict[str, tuple[_Reader, int]]) -> None:
         looks, shared = [], set()
         for name, (reader, most) in wanted.items():
-            if most < reader.prefetch - reader.unacked:
+            if most < reader.free:
                 shared.add(name)
             looks.append({"name": name, "most": most, "priority": reader.priority, "low": str(reader.mark.start())})
             reader.told = 0
-        acks, self._acks = f"{{{','.join(map(str, self._acks))}}}", []
+        acks, copies = array(self._acks), array(self._copies)
+        self._acks, self._copies, self._send_at = [], set(), math.inf
         rows = await self._link.run(
-            sql.run("take", sql.TAKE, again=False, me=self._me, acks=acks, queues=json.dumps(looks))
+            sql.run("take", sql.TAKE, again=False, me=self._me, acks=acks, copies=copies, queues=json.dumps(looks))
         )
         for name, group in groupby(rows if wanted else (), itemgetter(0)):
             (reader, most), found = wanted[name], list(group)
             _, first, following, clock, *_ = found[0]
             reader.mark.advance(first, clock)
             taken = [row[4:] for row in found if row[4] is not None]
-            reader.full = len(taken) == most and name not in shared
+            reader.full = not reader.free or (len(taken) == most and name not in shared)
             if following is not None:
                 self._look_at = min(self._look_at, time.monotonic() + max(LINGER_SECONDS, following - clock))
             if taken and (name in shared or not self._hearing):
@@ -268,14 +286,18 @@ class StoreConsumer(StoreLink):
             if reader.full and reader.wanted:  # an ack has arrived meanwhile
                 self._work.set()
             for message in taken:
-                self._deliver(name, reader, *message)
+                self._deliver(name, reader, message)
 
-    def _deliver(self, queue: str, reader: _Reader, id_: int, body: bytes, properties: str, redelivered: bool) -> None:  # noqa: PLR0913, PLR0917, FBT001 - a row
-        if queue not in self._readers:
+    def _deliver(self, queue: str, reader: _Reader | None, message: tuple[int, bytes, str, bool]) -> None:
+        id_, body, properties, redelivered = message
+        if reader is None or not reader.free or queue not in self._readers:  # a copy or a cancel has come in between
+            self._copies.discard(id_)
             self._returns.append((id_, queue, properties))
+            self._work.set()
             return
         self._tag += 1
         reader.unacked += 1
+        reader.full |= not reader.free
         self._open_deliveries[self._tag] = id_, reader
         stored: Any = Stored(properties)
         notify(reader.on_message, Delivery(self._tag, self.epoch, queue, body, stored, redelivered))
@@ -307,8 +329,15 @@ class StoreConsumer(StoreLink):
                 await link.close()
             await asyncio.sleep(AGAIN_SECONDS)
 
+    def _take_copy(self, id_: int, queue: str, body: bytes, properties: str) -> None:
+        self._copies.add(id_)
+        self._linger()
+        self._deliver(queue, self._readers.get(queue), (id_, body, properties, False))
+
     def _hear(self, note: str) -> None:
-        match note.split(" "):
+        match note.split(" ", 4):
+            case ["copy", id_, queue, body, properties]:
+                self._take_copy(int(id_), queue, bytes.fromhex(body), properties)
             case [exchange, body]:
                 stored: Any = Stored("{}")
                 for on_message in [each for name, each in self._subscribers if name == exchange]:

@@ -26,6 +26,8 @@ log = logging.getLogger(__name__)
 
 MOST = 2000
 """The most messages in one statement."""
+LONGEST_COPY = 3000
+"""A notification has at most 8,000 bytes, and a body takes twice its length there."""
 _PROPERTIES = [each.name for each in fields(Outgoing) if each.name not in {"body", "mandatory"}]
 
 
@@ -81,6 +83,8 @@ class StorePublisher(StoreLink, Publisher):
 
     async def _insert(self, queued: Sequence[tuple[str, int, Outgoing]]) -> set[Outgoing]:
         """Returns the messages that have reached a queue."""
+        if len(queued) == 1 and await self._hand(*queued[0]):
+            return {queued[0][2]}
         insert = sql.run(
             "publish",
             sql.PUBLISH,
@@ -91,6 +95,14 @@ class StorePublisher(StoreLink, Publisher):
         )
         [(places, _)] = await self._link.run(insert)
         return {message for _, _, message in queued} - {queued[place][2] for place in places}
+
+    async def _hand(self, queue: str, delay: int, message: Outgoing) -> bool:
+        properties = _properties(message)
+        if delay or self._link.pooled or len(message.body) + len(properties) > LONGEST_COPY:
+            return False
+        return bool(
+            await self._link.run(sql.run("hand", sql.HAND, queue=queue, body=message.body, properties=properties))
+        )
 
 
 def _properties(message: Outgoing) -> str:

@@ -19,6 +19,9 @@ BROADCAST = "rota_broadcast"
 _NOW = "statement_timestamp()"
 _LISTENER = 1919906914
 """A consumer that listens holds an advisory lock with this first key. So no one wakes a process that was killed."""
+_LISTENS = f"not pg_try_advisory_xact_lock_shared({_LISTENER}, uuid_hash(c.id))"
+_MINE = "(m.holder = %(me)s or m.holder is null)"
+"""A message that a consumer has got from HAND may not have its holder yet."""
 _LAZY = "set_config('synchronous_commit', 'off', true)"
 """The commit does not wait for the disk. If a crash undoes it, messages arrive twice."""
 
@@ -46,7 +49,7 @@ def _wake(messages: str) -> str:
     select c.id, w.queue, case count(*) over peers when 1 then 0 else ceil(w.n::float8 / count(*) over peers) end as share
     from (select queue, count(*) as n from {messages} group by queue) w cross join lateral (
       select c.id from rota.consumer c
-      where case when c.room ? w.queue then not pg_try_advisory_xact_lock_shared({_LISTENER}, uuid_hash(c.id)) end
+      where case when c.room ? w.queue then {_LISTENS} end
       order by (c.room ->> w.queue)::int desc, random() limit w.n) c
     window peers as (partition by w.queue)) woken)"""
 
@@ -102,6 +105,19 @@ select array(select n - 1 from sent where not known and delay = 0), {_wake("adde
 """
 """Returns the places of the messages whose queue does not exist. Delayed ones are parked, as at the end of the delay ladder."""
 
+HAND = f"""
+with c as materialized (
+  select id from rota.consumer c where case when %(queue)s::text = any(c.spare) then {_LISTENS} end order by random() limit 1
+)
+insert into rota.message as m (queue, visible_at, body, properties)
+select name, {_NOW} + interval '2 s', %(body)s, %(properties)s::json from rota.message_queue, c where name = %(queue)s::text
+returning (select pg_notify('{CHANNEL}' || c.id, concat_ws(' ', 'copy', m.id, m.queue, encode(m.body, 'hex'), m.properties)) from c)
+"""
+"""Publishes one message, with a copy in the notification, if a consumer has room to spare. That saves a millisecond, and a look.
+
+The consumer has two seconds to become its holder. After that it is a message like any other, so the copy may get lost.
+"""
+
 TELL = f"select pg_notify('{BROADCAST}', note) from unnest(%(notes)s::text[]) note"
 
 JOIN = f"insert into rota.consumer (id, until) values (%(me)s, {_NOW} + make_interval(secs => %(lease)s))"
@@ -110,7 +126,8 @@ LISTENING = f"select pg_advisory_lock({_LISTENER}, uuid_hash(%s::uuid))"
 
 ANNOUNCE = f"""
 with me as (
-  update rota.consumer set until = {_NOW} + make_interval(secs => %(lease)s), queues = %(queues)s::text[], room = %(room)s::jsonb
+  update rota.consumer set until = {_NOW} + make_interval(secs => %(lease)s), queues = %(queues)s::text[], room = %(room)s::jsonb,
+    spare = %(spare)s::text[]
   where id = %(me)s returning id
 )
 select exists (select from me), array(select id::text from rota.consumer where until < {_NOW} and id <> %(me)s), {_LAZY}
@@ -124,24 +141,25 @@ TAKE = f"""
 with q as materialized (
   select * from json_to_recordset(%(queues)s::json) q(name text, most int, priority int, low float8)
 ),
-acked as (delete from rota.message where id = any(%(acks)s::bigint[]) and holder = %(me)s),
+acked as (delete from rota.message m where id = any(%(acks)s::bigint[]) and {_MINE}),
 picked as materialized (
   select x.id from q cross join lateral (
     select id from ({_lanes("m.id", rest="order by m.visible_at, m.id limit q.most for update skip locked")}) waiting limit q.most) x
   where case when q.priority >= 0 then true else not exists (
     select from rota.consumer c where (c.room ->> q.name)::int > q.priority and c.until > {_NOW} and c.id <> %(me)s) end
 ),
+wanted as materialized (select array(select id from picked) || %(copies)s::bigint[] as ids),
 taken as (
-  update rota.message set holder = %(me)s where id = any(array(select id from picked))
-    and exists (select from rota.consumer where id = %(me)s and exists (select from picked) for key share)
+  update rota.message set holder = %(me)s where id = any((select ids from wanted)::bigint[]) and holder is null
+    and id <> all(%(acks)s::bigint[]) and exists (select from rota.consumer where id = %(me)s and (select ids <> '{{}}' from wanted) for key share)
   returning *
 ),
 looked as materialized (select q.name, {_earliest()} as first, {_earliest(">")} as next from q)
 select l.name, l.first, l.next, {_seconds(_NOW)}, t.id, t.body, t.properties::text, t.redelivered
-from (select {_LAZY}) lazy left join looked l on true left join taken t on t.queue = l.name
+from (select {_LAZY}) lazy left join looked l on true left join taken t on t.queue = l.name and t.id <> all(%(copies)s::bigint[])
 order by l.name, t.redelivered desc, t.visible_at, t.id
 """
-"""Deletes acknowledged messages, and takes others. Returns a row for each, and one for each queue that has none."""
+"""Deletes acknowledged messages, holds those of `copies`, and takes others. Returns a row for each of these, and one for each queue that has none."""
 
 _RETURNED = f"holder = null, redelivered = true, visible_at = {_NOW}"
 
@@ -149,7 +167,7 @@ GIVE_BACK = f"""
 with back as (
   update rota.message m set {_RETURNED}, queue = x.queue, properties = x.properties::json
   from unnest(%(ids)s::bigint[], %(queues)s::text[], %(properties)s::text[]) x(id, queue, properties)
-  where m.id = x.id and m.holder = %(me)s returning m.queue
+  where m.id = x.id and {_MINE} returning m.queue
 )
 select {_wake("back")}
 """

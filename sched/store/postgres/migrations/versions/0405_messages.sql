@@ -23,7 +23,8 @@ create table rota.consumer (
   id uuid primary key,
   until timestamptz not null,               -- the end of its lease
   queues text[] not null default '{}',
-  room jsonb not null default '{}'          -- its priority in each queue from which it would take a message now
+  room jsonb not null default '{}',         -- its priority in each queue from which it would take a message now
+  spare text[] not null default '{}'        -- the queues in which it has room for several
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 
 insert into rota.broker (name) values ('RabbitMQ');
