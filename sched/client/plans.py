@@ -101,11 +101,13 @@ def submitting(store: Store, jobs: Sequence[NewJob], connection: object | None =
 def submitting_each(store: Store, jobs: Sequence[NewJob]) -> Plan[list[JobRef | Refused]]:
     """Stores jobs with keys that have nothing to do with each other. The refusal of one does not affect the others."""
     submit = getattr(store, "submit_each", None) or partial(submit_jobs, store)
+
+    def attempt(batch: Sequence[NewJob], repeated: bool) -> Transaction[list[JobRef | Refused]]:  # noqa: FBT001 - as `surely` calls it
+        return submit(batch, repeated=repeated)
+
     answers: list[JobRef | Refused] = []
     for batch in in_batches(jobs):
-        answers += yield from surely(
-            lambda repeated, batch=batch: submit(batch, repeated=repeated), _how_to_repeat(batch)
-        )  # type: ignore[misc]
+        answers += yield from surely(partial(attempt, batch), _how_to_repeat(batch))
     return answers
 
 
