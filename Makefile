@@ -21,7 +21,7 @@ BENCH_NAME := $(if $(wildcard bench/$(firstword $(BENCH)).py),$(firstword $(BENC
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings handlers quick test test-all test-latest test-lowest test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
+.PHONY: help python tools programs setup upgrade up down demo chaos fuzz crossings handlers quick test test-all test-latest test-lowest test-oldest-celery test-newest-postgres test-mysql test-rabbitmq4 test-upgrade docs release reference screenshots model mutants bench lint view format clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -87,6 +87,10 @@ test-latest: tools ## run all tests with the newest dependencies instead of the 
 test-lowest: python ## run all tests with the lowest versions that pyproject.toml allows
 	@$(SERVICES) setup --lowest
 	@$(FOR_TESTS) -- .rota/lowest/bin/pytest $(PARALLEL) $(TESTS)
+
+test-oldest-celery: python ## run the tests of Celery's tasks with the minor release of Celery before the locked one
+	@$(SERVICES) setup --oldest-celery
+	@$(FOR_TESTS) -- .rota/oldest-celery/bin/pytest $(PARALLEL) tests/*/test_celery*.py tests/integration/test_django_project.py -k celery $(TESTS)
 
 test-newest-postgres: setup ## run all tests with the newest PostgreSQL of conda-forge
 	@$(FOR_TESTS) --newest-postgres -- $(VENV)/pytest $(PARALLEL) $(TESTS)

@@ -38,6 +38,8 @@ def setup(services: Services, options: argparse.Namespace) -> int:
         (venv.ensure_latest if options.latest else venv.ensure)(ROOT)
         if options.lowest:
             venv.ensure_lowest(ROOT)
+        if options.oldest_celery:
+            venv.ensure_oldest_celery(ROOT)
         _install(services)
         with suppress(Missing):  # the tests that need jq report it
             install.jq_bin()
@@ -162,10 +164,11 @@ def _parser() -> argparse.ArgumentParser:
     verbs.choices["setup"].add_argument(
         "--lowest", action="store_true", help="also install the lowest versions, in .rota/lowest"
     )
+    verbs.choices["setup"].add_argument("--oldest-celery", action="store_true", help="also fill .rota/oldest-celery")
     for server in ("--rabbitmq4", "--newest-postgres", "--mysql", "--no-fsync"):
         verbs.choices["run"].add_argument(server, action="store_true")
     verbs.choices["run"].add_argument("command", nargs=argparse.REMAINDER)
-    verbs.choices["demo"].add_argument("stack", nargs="?", help="embedded (the default) or servers")
+    verbs.choices["demo"].add_argument("stack", nargs="?", help="embedded (the default), postgres or servers")
     verbs.choices["rabbitmq4"].add_argument("verb", choices=("up", "down"))
     return parser
 

@@ -79,8 +79,9 @@ def test_a_crontab_has_the_ticks_that_celery_computes(celery):
         for _ in range(8):
             last = datetime(2027, 1, 1, tzinfo=UTC) + timedelta(seconds=dice.randrange(10**8))
             for _ in range(3):
-                theirs.nowfun = lambda last=last: last
-                expected, last = last + theirs.remaining_estimate(last), next_tick(ours, last, last)
+                local = last.astimezone(theirs.tz)  # as beat gives it; Celery 5.6 does not convert it
+                theirs.nowfun = lambda local=local: local
+                expected, last = last + theirs.remaining_estimate(local), next_tick(ours, last, last)
                 assert last == expected, (theirs, ours)
     assert forms == {"#", "*/32,", "*/7,", "no cron expression"}
 

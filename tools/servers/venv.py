@@ -82,19 +82,30 @@ def ensure_lowest(root: Path) -> None:
 
     Their own dependencies and the test tools get the newest versions that fit, as they would for a user.
     """
-    root = Path(root).absolute()
-    folder = root / ".rota" / "lowest"
+    # The TestClient of an old Starlette needs httpx.
+    _ensure_pinned(Path(root).absolute(), "lowest", [*lowest_versions(root), "httpx"])
+
+
+def ensure_oldest_celery(root: Path) -> None:
+    """Create `.rota/oldest-celery` with the locked versions, but the oldest minor release of Celery. Needs `.venv`. Raises `Missing`."""
+    locked = re.findall(r"^(?!celery=|kombu=)(\w.*?) \\$", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
+    oldest = [f"{each}.*" for each in lowest_versions(root) if _name(each) == "celery"]
+    _ensure_pinned(Path(root).absolute(), "oldest-celery", [*locked, *oldest])
+
+
+def _ensure_pinned(root: Path, name: str, versions: list[str]) -> None:
+    folder = root / ".rota" / name
     if _up_to_date(folder, _wanted(root)):
         return
     _create(folder)
     pins = folder / "pins.txt"
-    pins.write_text("\n".join(lowest_versions(root)), encoding="utf-8")
-    print("installing the lowest versions into lowest ...", file=sys.stderr, flush=True)
-    # pip would download dozens of releases to find test tools that fit. The TestClient of an old Starlette needs httpx.
+    pins.write_text("\n".join(versions), encoding="utf-8")
+    print(f"installing into {name} ...", file=sys.stderr, flush=True)
+    # pip would download dozens of releases to find test tools that fit.
     uv = [str(root / ".venv" / "bin" / "uv"), "pip", "install", "-q", "--python", str(folder / "bin" / "python")]
-    if subprocess.run([*uv, "-r", str(pins), "-e", f"{root}[dev]", "httpx"], check=False).returncode:
+    if subprocess.run([*uv, "-r", str(pins), "-e", f"{root}[dev]"], check=False).returncode:
         raise Missing(
-            "cannot install the lowest versions (see above): raise the bounds that conflict in pyproject.toml"
+            f"cannot install the versions of {name} (see above): raise the bounds that conflict in pyproject.toml"
         )
     _add_tools(folder, root)
     _stamp(folder).write_text(_wanted(root), encoding="ascii")
