@@ -40,8 +40,8 @@ def celery_beat(
 
     Stop beat first, or both will send the tasks. Rota skips those that are disabled, have ended, or come from beat_schedule.
 
-    Rota rejects those that it cannot import, prints the reasons, and exits with code 1. You can import again: only new ones
-    are added.
+    Rota rejects those that it cannot import, prints the reasons, and exits with code 1. You can import again: only those
+    without a schedule are added.
     """
     tasks, rejected = call_adapter(app, "periodic_tasks", "read"), False
     with nullcontext() if dry_run else common.client(store) as client:
@@ -53,9 +53,9 @@ def celery_beat(
             elif "note" in row:
                 output.report(row, f"{each.source}: skipped: {row['note']}")
             else:
-                output.report(
-                    row, f"{each.source}: {row['done']} as {each.name}: {_times(each.when)}, {row['handler']}"
-                )
+                owed = f", and once now for {row['owed']}" if "owed" in row else ""
+                text = f"{each.source}: {row['done']} as {each.name}: {_times(each.when)}{owed}, {row['handler']}"
+                output.report(row, text)
             rejected |= "error" in row
     if not tasks:
         output.complain("django-celery-beat has no periodic task")
@@ -75,10 +75,14 @@ def _import(client: Client | None, found: Any, stored: Mapping[str, Any] | None)
     if stored and when.every and not when.max_runs and (before := stored_schedule(stored["schedule"])):
         when = replace(when, start=before.start)
     row = {"done": "would be imported", "job_id": None, "handler": call.handler, "schedule": when.to_json()}
+    if found.owed and not stored:
+        row["owed"] = rfc3339(found.owed)
     try:
         if client is None:
             new_job(call, when, name=found.name, timeout=timeout)
             return row
+        if "owed" in row:  # first, because the next import would skip it once the schedule exists
+            client.submit(call, key=f"celery-beat:{found.name}:{row['owed']}", timeout=timeout)
         ref = client.submit(call, when, name=found.name, timeout=timeout)
     except Conflict:
         return {"error": f"{where}: Rota has another schedule of its name: to replace that, {cancel} and import again"}

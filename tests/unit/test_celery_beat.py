@@ -23,6 +23,8 @@ from rota import UsageError, cron, every
 from rota.cli import common
 from rota.cli.main import app as cli
 from rota.contrib.celery import adopt, beat, checkup, periodic_tasks
+from rota.contrib.celery.adopt import app_name
+from rota.contrib.celery.messages import name_of
 from rota.sched.timing.ticks import next_tick, ticks_after
 from rota.testing import Sandbox
 from typer.testing import CliRunner
@@ -221,6 +223,34 @@ def test_periodic_tasks_are_imported_once_with_their_times(celery, monkeypatch):
         box.advance("2d")
     assert [first for first, *_ in celery.calls] == ["rhythm", "clocked", "once", "rhythm"]
     assert {"a": 1, "periodic_task_name": "once"}.items() <= celery.calls[2][2].headers.items()
+
+
+@pytest.mark.parametrize(("deadline", "owed"), [(None, ["daily", "late", "never"]), (60, ["late", "never"])])
+def test_the_first_import_runs_what_beat_would_send_at_once(celery, monkeypatch, deadline, owed):
+    celery.conf.beat_cron_starting_deadline, hour = deadline, timedelta(hours=1)
+    with Sandbox(adopt(celery)) as box:
+        now = box.now
+        before = (now - 2 * hour).astimezone(celery.timezone)
+        rows = [
+            periodic("late", schedule(hour), last_run_at=now - 1.1 * hour),
+            periodic("never", schedule(hour), start_time=now - hour / 6),
+            periodic("daily", crontab(before.minute, before.hour), last_run_at=now - 26 * hour),
+            periodic("in-time", schedule(hour), last_run_at=now - hour / 2),
+        ]
+        for row in rows:
+            row.args = json.dumps([row.name])
+        monkeypatch.setattr(periodic_tasks, "read", lambda app: list(periodic_tasks.convert(app, rows, now)))
+        monkeypatch.setattr(common, "client", lambda _: nullcontext(box.client))
+        for expected in (owed, []):
+            assert sorted(row["name"] for row in rota("import", "celery-beat")[1] if "owed" in row) == expected
+        box.run_due()
+    assert sorted(first for first, *_ in celery.calls) == owed
+
+
+def test_projects_without_a_name_differ_and_no_name_looks_like_an_option():
+    apps = [Celery(set_as_current=False, task_default_queue=queue) for queue in ("x", "y")]
+    assert [app_name(each) for each in apps] == ["x", "y"]
+    assert name_of("報告").startswith("x-")
 
 
 # rota doctor

@@ -38,6 +38,7 @@ ATTEMPTS = 1_000_000_000
 """Celery counts the retries."""
 CANCEL_SECONDS = 30
 """The time between two looks for tasks that were cancelled in Rota."""
+_OTHER_CODE = "If this worker has older code than others, or another project has the name of its app, run `rota apply` with the right code"
 _REPORTS = Retry(attempts=20, cap="10m")
 """The result backend may be away for a while."""
 
@@ -54,7 +55,7 @@ def adopt(celery: Any) -> App:
         raise UsageError(
             "the result backend rpc:// needs Celery's broker: use another one, such as db+postgresql:// or django-db, or none"
         )
-    app = App(name_of(celery.main if celery.main not in {None, "__main__"} else "celery"))
+    app = App(app_name(celery))
     if config := sys.modules.get("rota.contrib.django.config"):  # so `rota dev` does not open a store of its own
         app.store = lambda: config.store_url(config.store_alias())
     app.queues = {name_of(name) for name in celery.amqp.queues}
@@ -72,6 +73,11 @@ def adopt(celery: Any) -> App:
         yield from lifecycle.around_worker(celery, lambda: _apply(app, celery))
 
     return app
+
+
+def app_name(celery: Any) -> str:
+    """Projects without a name differ in their queues. With one name, they would end each other's schedules."""
+    return name_of(celery.main if celery.main not in {None, "__main__"} else celery.conf.task_default_queue)
 
 
 def load(celery: Any) -> None:
@@ -191,4 +197,7 @@ def _apply(app: App, celery: Any) -> None:
     """Stores the schedules, as beat reads its own at each start."""
     if celery.conf.broker_transport_options.get("apply_schedules", True):
         for each in default.clients_of(None).blocking.apply(app, prune=True):
-            log.info("schedule %s: %s", each.name, each.what)
+            if each.what in {"changed", "removed"}:
+                log.warning("schedule %s: %s. %s", each.name, each.what, _OTHER_CODE)
+            else:
+                log.info("schedule %s: %s", each.name, each.what)

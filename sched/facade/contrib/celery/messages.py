@@ -52,7 +52,9 @@ def name_of(text: str) -> str:
     """Rota's name for a task, a queue or a schedule: `shop-tasks-send` for `shop.tasks.send`."""
     if _PLAIN_NAME.fullmatch(text):
         return text.replace(".", "-")
-    readable = re.sub(r"[^A-Za-z0-9_]+", "-", text).strip("-")[-91:]
+    readable = (
+        re.sub(r"[^A-Za-z0-9_]+", "-", text)[-91:].strip("-") or "x"
+    )  # a command would take a leading dash for an option
     return f"{readable}-{hashlib.sha256(text.encode(errors='replace')).hexdigest()[:8]}"
 
 

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 class Found(NamedTuple):
-    """A periodic task. It has a tick and its times, or a note on why it needs no schedule, or an error."""
+    """A periodic task. It has a tick and its times, or a note on why it needs no schedule, or an error.
+
+    owed: the time of a run that beat would send at once.
+    """
 
     source: str
     name: str
@@ -29,6 +32,7 @@ class Found(NamedTuple):
     note: str = ""
     error: str = ""
     declared: bool = False
+    owed: datetime | None = None
 
 
 def read(celery: Any) -> list[Found]:
@@ -75,7 +79,7 @@ def _own(celery: Any, row: Any, found: Found, now: datetime) -> Found:
         return found._replace(note="it is disabled")
     if (end and end <= now) or (row.one_off and row.total_run_count):
         return found._replace(note="it has ended")
-    when = _times(celery, row, now)
+    when, first = _times(celery, row, now)
     if end and when.start and end <= when.start:
         return found._replace(note="it expires before its next run")
     options = {name: getattr(row, name) or None for name in ("queue", "exchange", "routing_key", "expire_seconds")}
@@ -87,10 +91,12 @@ def _own(celery: Any, row: Any, found: Found, now: datetime) -> Found:
     }
     tick = beat.tick_of(celery, entry | {"options": options | {"headers": headers, "priority": row.priority}})
     # Beat sends nothing at the instant `expires`, but a schedule includes its end.
-    return found._replace(tick=tick, when=replace(when, end=end and end - timedelta(milliseconds=1)))
+    when = replace(when, end=end and end - timedelta(milliseconds=1))
+    return found._replace(tick=tick, when=when, owed=first if first and first <= now else None)
 
 
-def _times(celery: Any, row: Any, now: datetime) -> Schedule:
+def _times(celery: Any, row: Any, now: datetime) -> tuple[Schedule, datetime | None]:
+    """The schedule of a task, and the time at which beat would run it next."""
     start, last = _aware(row.start_time), _aware(row.last_run_at or row.date_changed) or now
     first: datetime | None
     if row.solar:
@@ -101,16 +107,18 @@ def _times(celery: Any, row: Any, now: datetime) -> Schedule:
         when = beat.times_of(celery, row.schedule)
         if when.every is None:
             when = replace(when, start=start)
+            if (deadline := celery.conf.beat_cron_starting_deadline) is not None:
+                last = max(last, now - timedelta(seconds=deadline))
             first = next_tick(when, last, last)
         else:  # it keeps its rhythm
             first = last + timedelta(seconds=when.every)
             first = start if start and (not row.last_run_at or start > first) else first
             when = replace(when, start=first)
         if not row.one_off:
-            return when
+            return when, first
     if first is None or first <= now:  # an earlier import may have run it, and the table does not learn that
         raise UsageError(f"it was to run once, at {first}: send the task yourself if it has not run, and disable it")
-    return every("1d", start=first, max_runs=1)  # unlike a key, its name lasts until it has run
+    return every("1d", start=first, max_runs=1), first  # unlike a key, its name lasts until it has run
 
 
 def _aware(time: datetime | None) -> datetime | None:
