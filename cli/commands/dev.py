@@ -188,9 +188,11 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
         for task in (view, changes, ending):
             task.cancel()
         await asyncio.gather(view, ending, return_exceptions=True)
-        await asyncio.gather(*members)
+        ends = await asyncio.gather(*members, return_exceptions=True)
         await client.close()
         await link.close()
+    for error in [end for end in ends if isinstance(end, BaseException)]:
+        raise error
     if view.done() and not view.cancelled():
         view.result()  # raises what has ended it
     return changes.result() if changes.done() and not changes.cancelled() else None

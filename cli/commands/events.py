@@ -58,8 +58,12 @@ def events(
     """
     if on + off + follow > 1 or ((queue or handler) and not follow):
         raise UsageError("give only one of --on, --off and --follow, and --queue and --handler only with --follow")
-    if on or follow:
+    try:
         need_amqp(common.settings(**links).broker, "events")
+    except UsageError as error:
+        if on or follow:
+            raise
+        output.complain(str(error))
     with common.client(store) as client:
         view = client.run(client.store.events())
         if not view.types:

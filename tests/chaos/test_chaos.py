@@ -36,9 +36,9 @@ def chaos():
         process.communicate()
 
 
-@pytest.mark.parametrize("seconds", [SHORTEST, repeat(30)])
-def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds):
-    process = chaos("--seconds", str(seconds), "--seed", str(SEED))
+@pytest.mark.parametrize(("seconds", "alone"), [(SHORTEST, False), repeat(30, False), repeat(30, True)])
+def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds, alone):
+    process = chaos("--seconds", str(seconds), "--seed", str(SEED), *["--postgres-alone"] * alone)
     output, _ = process.communicate(timeout=BOUND)
     assert process.returncode == 0, output
     figures = json.loads(output.splitlines()[-1])
@@ -55,7 +55,8 @@ def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds):
     assert figures["backfills"] > 0
     assert figures["guard_copies"] > 0
     # Clock faults need libfaketime, and a full disk needs root.
-    assert set(figures["faults"]) >= {kind for kind in USUAL if not kind.startswith(("clock", "disk"))}
+    impossible = ("clock", "disk", *["broker"] * alone)
+    assert set(figures["faults"]) >= {kind for kind in USUAL if not kind.startswith(impossible)}
     assert [kind for kind, counts in figures["faults"].items() if not counts["in_flight"]] == []
 
 

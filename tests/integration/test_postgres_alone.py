@@ -8,6 +8,7 @@ import pytest
 from app import broken, effect, fail, hanging_effect, snoozing_effect
 from rota import Client, RunFailed
 
+from tests import trust
 from tests.integration.conftest import fleet_on, ready_fleet
 from tests.waiting import BOUND
 
@@ -47,6 +48,7 @@ def test_commands_reach_the_broker_and_say_what_needs_rabbitmq(store_url, tmp_pa
         )
         (row,) = fleet.until("a parked message", lambda: fleet.rota("parked", "list", "--json").splitlines())
         assert (json.loads(row)["id"], json.loads(row)["queue"]) == ("odd", "rota.q.demo")
+        assert "odd" in fleet.rota("parked", "list", "--store", trust.as_role("reader", store_url))
         _, checks = fleet.doctor()
         assert checks["broker"]["text"] == "messages are in the store"
         assert "not a work message" in checks["rota.parked"]["text"]
@@ -55,6 +57,9 @@ def test_commands_reach_the_broker_and_say_what_needs_rabbitmq(store_url, tmp_pa
         assert fleet.status()["broker"] == "the store"
         for option in ("--on", "--follow"):
             assert "events need RabbitMQ" in fleet.rota("events", option, code=2)
+        refused = fleet.rota("dev", "app:app", "--broker", "local:", code=1)
+        assert "stop all members first" in refused
+        assert "Traceback" not in refused
         assert "the members use the store" in fleet.doctor("--broker", "local:")[1]["same broker"]["text"]
 
 

@@ -1524,4 +1524,10 @@ MUTATIONS = (
         (Edit("sched/store/sql/begin_and_end.py", "if run.limits and store.paces}", "if False}"),),
         (f"{CROSSINGS}[500026]",),
     ),
+    Mutation(
+        "message-in-the-former-broker-stays-valid",
+        15,
+        (Edit(DUTIES, '"moved": event == "moved"', '"moved": False'),),
+        ("tests/store/test_one_broker.py",),
+    ),
 )

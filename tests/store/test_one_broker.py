@@ -62,11 +62,12 @@ def test_a_change_publishes_waiting_runs_at_once_and_retries_at_their_time(house
 
     scheduler = join(house, STORE)
     assert house.sweep().adopted == moved
+    if moved:
+        assert house.begin(join(house, STORE, "worker"), waiting) == [], "the message in the former broker is void"
     again = house.claim(scheduler)
     assert [each.job_id for each in again] == [waiting.job_id][:moved]
     assert house.bed.sql("select count(*), min(queue) from rota.message") == [(1 if moved else 2, "rota.parked")]
     if moved:
-        assert house.begin(join(house, STORE, "worker"), waiting) == [], "the message in the former broker is void"
         house.bed.pass_time(3601)
         assert [each.job_id for each in house.claim(scheduler)] == [failing.job_id]
         assert house.sweep().adopted == 0

@@ -1,11 +1,13 @@
 """`schema.sql` describes the schema that the migrations create."""
 
+import re
 from pathlib import Path
 
 import psycopg
 import pytest
 from rota.sched.store import postgres
 from rota.sched.store.postgres.migrate import upgrade
+from rota.sched.store.postgres.reading.doctor import OWN_TABLES
 
 SCHEMA = Path(postgres.__file__).with_name("schema.sql").read_text()
 OURS = "(select oid from pg_class where relnamespace = 'rota'::regnamespace)"
@@ -50,3 +52,10 @@ def test_the_readable_schema_equals_the_migrated_one(loaded, empty_store_url):
     described, migrated = catalog(loaded), catalog(empty_store_url)
     assert {kind for kind, _ in migrated} > CATALOG.keys()
     assert described == migrated, "repeat your migration's change in sched/store/postgres/schema.sql"
+
+
+def test_doctor_takes_none_of_rotas_tables_for_one_of_the_user(store_url):
+    with psycopg.connect(store_url) as db:
+        names = [name for (name,) in db.execute("select tablename from pg_tables where schemaname = 'rota'")]
+    assert "job" in names
+    assert [name for name in names if not re.fullmatch(OWN_TABLES, name)] == []

@@ -8,7 +8,7 @@ import sys
 from contextlib import nullcontext
 from importlib.metadata import requires
 from pathlib import Path
-from unittest.mock import Mock, create_autospec
+from unittest.mock import Mock, call, create_autospec
 
 import pytest
 from packaging.requirements import Requirement
@@ -104,9 +104,10 @@ def test_an_unfinished_installation_starts_from_scratch(clone, programs):
 
 
 @pytest.mark.parametrize(
-    ("stack", "script"), [("", "embedded.py"), ("embedded", "embedded.py"), ("servers", "demo.py")]
+    ("stack", "script"),
+    [("", "embedded.py"), ("embedded", "embedded.py"), ("servers", "demo.py"), ("postgres", "demo.py")],
 )
-def test_only_the_stack_servers_installs_and_starts_servers(stack, script, monkeypatch):
+def test_each_stack_installs_and_starts_only_its_servers(stack, script, monkeypatch):
     services, run, find = create_autospec(Services(ROOT)), Mock(return_value=0), Mock()
     services.containers.usable.return_value = False
     services.use.return_value = nullcontext(Urls("store", "broker"))
@@ -117,7 +118,8 @@ def test_only_the_stack_servers_installs_and_starts_servers(stack, script, monke
     demo = runpy.run_path(str(ROOT / "tools" / "services.py"))["demo"]
     assert demo(services, Mock(stack=stack)) == 0
     assert Path(run.call_args.args[0][1]).name == script
-    assert find.called == services.use.called == (stack == "servers")
+    assert find.called == services.use.called == (script == "demo.py")
+    assert services.use.call_args in (None, call(amqp=stack == "servers"))
 
 
 def test_a_wrong_stack_is_refused_with_the_choices():

@@ -65,6 +65,8 @@ class StoreLink:
         self._work = asyncio.Event()
         """Set when `_serve` has something to do."""
         self._closing = False
+        self._silent = False
+        """Whether `start` raises the error of the first attempt, so that it needs no log."""
         self._failures: list[tuple[float, str]] = []
         """The times and causes of the latest errors, as long as one follows the other soon."""
         self._counted: defaultdict[str, Mark] = defaultdict(Mark)
@@ -72,6 +74,7 @@ class StoreLink:
     async def start(self, wait: float | None = None, *, store: str | None = None) -> None:
         """With `wait`, raises Unreachable if the first attempt fails or takes longer."""
         del store
+        self._silent = wait is not None
         self._task = asyncio.create_task(self._run(), name=f"broker link {self.name}")
         with suppress(TimeoutError):
             async with asyncio.timeout(wait or STABLE):
@@ -91,7 +94,7 @@ class StoreLink:
                 self._tried.set()
                 await self._serve()
             except Exception as error:
-                if str(error) != self.trouble:
+                if str(error) != self.trouble and (self._tried.is_set() or not self._silent):
                     log.warning("%s: %s", self.name, error, exc_info=not isinstance(error, RotaError))
                 self.trouble = str(error)
                 self._failures = [*self._recent_failures()[-9:], (time.monotonic(), self.trouble)]
@@ -114,7 +117,7 @@ class StoreLink:
         return {"broker": failures[-1][1]} if len(failures) > 1 else {}
 
     async def _open(self) -> None:
-        """Prepares the work, and raises if it would fail."""
+        """Prepares the work."""
         raise NotImplementedError
 
     async def _serve(self) -> None:

@@ -52,7 +52,7 @@ class StorePublisher(StoreLink, Publisher):
         return not self._pending
 
     async def _open(self) -> None:
-        await self._insert([])
+        await self._link.connection()
 
     async def _serve(self) -> None:
         while self._pending or not self._closing:

@@ -195,11 +195,11 @@ select {DEATH} from died
 """
 
 # A retry keeps its time. Runs with another dispatch number have another message, and running ones need none. A run with limits gives up
-# its slot, so its message must not begin it any more.
+# its slot, so its message must not begin it any more. Nor must one that waits in a former broker, to which the store may return.
 _MESSAGE_LOST = "jsonb_build_object('attempt', r.attempt + 1, 'type', 'MessageLost', 'message', %(lost_message)s::text, 'interruption', true)"
 READY = f"""{_locked(_WAITING)}
 update rota.run r set ready_at = least(r.ready_at, greatest(clock_timestamp(), r.retry_at)),
-  dispatch = case when r.limits is null then r.dispatch else 0 end,
+  dispatch = case when r.limits is null and not %(moved)s then r.dispatch else 0 end,
   errors = {with_error("r.errors", _MESSAGE_LOST)}, audits = least(r.audits + %(doubts)s, {DOUBTS}) from x where {SAME_RUN} returning 1
 """
 
@@ -256,6 +256,7 @@ def _named(refs: Rows, event: str) -> dict[str, object]:
         "dispatches": dispatches,
         "fences": fences,
         "how": " (its worker was lost meanwhile)",
+        "moved": event == "moved",
         "doubts": int(event == "missing"),
         "lost_message": LOST_MESSAGES.get(event),
     }
