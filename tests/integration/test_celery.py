@@ -97,3 +97,10 @@ def test_with_workers_killed_under_load_no_task_is_lost_and_a_chord_ends_once(pr
     fleet.until("all runs to end", lambda: not fleet.value(live))
     assert fleet.value("select count(*) from rota.history where handler = 'shop-total'") == 1
     assert {int(n) for (n,) in project.notes("part")} == set(range(60))
+
+
+def test_a_chord_ends_on_postgres_alone(store_url, tmp_path, monkeypatch):
+    with project_on(store_url, "store", tmp_path, monkeypatch) as project:
+        project.fleet.start("scheduler")
+        project.fleet.start("worker")
+        assert project.ended(chord([shop.part.s(n) for n in range(4)])(shop.total.s())) == 6

@@ -22,13 +22,15 @@ EIGHT = ("--queue", "urgent:8", "--queue", "bulk:1")
         pytest.param("awaited", 5, EIGHT, 8, id="async-in-bundles"),
         pytest.param("writing", 5, (), 2, id="writes-in-bundles-by-the-weights-of-the-app"),
         pytest.param("isolated", 1, EIGHT, 8, id="isolated"),
+        pytest.param("threaded", 1, (*EIGHT, "--broker", "store"), 8, id="postgres-alone"),
     ],
 )
 def test_starts_follow_the_weights(store_url, broker_url, tmp_path, handler, bundle, options, weight):
     """After the gate, the runs are so short that the prefetch of the heavy queue runs dry."""
     marks, gate = tmp_path / "marks", tmp_path / "gate"
     marks.touch()
-    with closing(Fleet(store_url, broker_url, tmp_path)) as fleet:
+    alone = "store" in options
+    with closing(Fleet(store_url, "store" if alone else broker_url, tmp_path)) as fleet:
         fleet.env |= {"ROTA_APP": "weights_app:app", "PYTHONPATH": str(Path(__file__).parent)}
         fleet.env |= {"ROTA_BUNDLE": str(bundle), "MARKS": str(marks), "GATE": str(gate)}
         fleet.db.execute("create table note (n int); grant all on note to public")
@@ -36,8 +38,15 @@ def test_starts_follow_the_weights(store_url, broker_url, tmp_path, handler, bun
             for queue, number in BACKLOGS.items():
                 client.submit_many([Call(handler, {"queue": queue}, queue)] * number)
         fleet.start("scheduler")
-        with pika.BlockingConnection(pika.URLParameters(broker_url)) as connection:
-            fleet.until("the backlogs", lambda: all(ready(connection, q) * bundle >= n for q, n in BACKLOGS.items()))
+        if alone:
+            fleet.until(
+                "the backlogs", lambda: fleet.value("select count(*) from rota.message") >= sum(BACKLOGS.values())
+            )
+        else:
+            with pika.BlockingConnection(pika.URLParameters(broker_url)) as connection:
+                fleet.until(
+                    "the backlogs", lambda: all(ready(connection, q) * bundle >= n for q, n in BACKLOGS.items())
+                )
         worker = fleet.start("worker", *options, "--concurrency", "2", "--prefetch", "4")
         fleet.until("both slots to be busy", lambda: len(marks.read_text().split()) >= 2)
         gate.touch()
