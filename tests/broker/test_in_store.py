@@ -138,6 +138,18 @@ async def test_idle_consumers_share_a_burst_and_one_that_is_full_passes_the_rest
         await until_async(lambda: len(small + large) == 26)
 
 
+async def test_a_consumer_that_is_told_of_a_message_just_after_it_has_filled_wakes_another(broker, db, no_polls):
+    async with Pair(broker) as first, Pair(broker) as second:
+        full = await first.collect(prefetch=1, ack=False)
+        await first.send("fills it")
+        await until_async(lambda: full)
+        await first.consumer._next_round()
+        idle = await second.collect()
+        db.execute(ADD, ["-0.001 s", 1])
+        first.consumer._hear(f"0 0 {MAIL}")
+        await until_async(lambda: idle)
+
+
 async def test_a_publish_to_a_backlog_notifies_no_one(broker, db):
     async with Pair(broker) as pair:
         got = await pair.collect(prefetch=1, ack=False)

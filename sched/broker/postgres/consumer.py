@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import Delivery, Depth, notify
 from rota.sched.broker.postgres import statements as sql
-from rota.sched.broker.postgres.link import CLOSE_SECONDS, Stored, StoreLink
+from rota.sched.broker.postgres.link import STABLE, Stored, StoreLink
 from rota.sched.broker.postgres.marks import Mark
 from rota.sched.broker.topology import DEAD
 from rota.sched.store.postgres.fragments import array
@@ -96,6 +96,8 @@ class StoreConsumer(StoreLink):
         self._returns: list[tuple[int, str, str]] = []
         """The id, next queue and properties of each message that was nacked or rejected."""
         self._announced: tuple[list[str], dict[str, int], list[str]] = [], {}, []
+        self._left: set[str] = set()
+        """The queues whose messages may be waiting for this consumer, which has no room for them. It wakes another one."""
         self._waiting: list[asyncio.Future[None]] = []
         self._beat_at = self._look_at = 0.0
         self._send_at = math.inf
@@ -115,14 +117,14 @@ class StoreConsumer(StoreLink):
     async def resize(self, queue: str, prefetch: int, *, priority: int = 0) -> None:
         if old := self._readers.get(queue):  # the new reader does not count the deliveries of the old one
             self._readers[queue] = replace(old, prefetch=prefetch, priority=priority, unacked=0, told=math.inf)
-            self._work.set()
+            await self._next_round()
 
     async def subscribe(self, exchange: str, on_message: OnMessage) -> None:
         self._subscribers.append((exchange, on_message))
 
     async def cancel(self, queue: str | None = None) -> None:
         self._readers = {name: reader for name, reader in self._readers.items() if queue not in {None, name}}
-        await self._next_round()
+        self._work.set()
 
     async def check(self) -> None:
         """Nothing to check: each renewal of the lease shows whether the store still knows this consumer."""
@@ -171,7 +173,7 @@ class StoreConsumer(StoreLink):
         if self.up:
             self._waiting.append(done := asyncio.get_running_loop().create_future())
             self._work.set()
-            await asyncio.wait([done], timeout=CLOSE_SECONDS / 4)
+            await asyncio.wait([done], timeout=STABLE)
 
     # An epoch.
 
@@ -206,6 +208,7 @@ class StoreConsumer(StoreLink):
             await self._announce()
             await self._exchange()
             await self._announce()
+            await self._pass_on()
             for done in waiting:
                 done.set_result(None)
             with suppress(TimeoutError):
@@ -215,6 +218,7 @@ class StoreConsumer(StoreLink):
         self._send_at = 0.0
         await self._announce()
         await self._exchange()
+        await self._pass_on()
         await self._link.run(sql.end([self._me], self._me))
 
     async def _announce(self) -> None:
@@ -236,10 +240,14 @@ class StoreConsumer(StoreLink):
         self._announced = state
         if room.items() - before[1].items():
             self._look_soon()
-        if left := [name for name, priority in before[1].items() if room.get(name, -math.inf) < priority]:
-            await self._link.run(sql.run("pass_on", sql.PASS_ON, queues=left))  # messages for this one may be waiting
+        self._left |= {name for name, priority in before[1].items() if room.get(name, -math.inf) < priority}
         if ended:
             await self._link.run(sql.end(ended, me))
+
+    async def _pass_on(self) -> None:
+        if self._left:
+            queues, self._left = list(self._left), set()
+            await self._link.run(sql.run("pass_on", sql.PASS_ON, queues=queues))
 
     def _look_soon(self) -> None:
         self._pause = FIRST_PAUSE
@@ -342,7 +350,9 @@ class StoreConsumer(StoreLink):
                 stored: Any = Stored("{}")
                 for on_message in [each for name, each in self._subscribers if name == exchange]:
                     notify(on_message, Delivery(0, 0, exchange, bytes.fromhex(body), stored, redelivered=False))
-            case [at, share, queue] if reader := self._readers.get(queue):
+            case [at, share, queue] if (reader := self._readers.get(queue)) and reader.free:
                 reader.mark.lower(float(at))
                 reader.told += int(share) or math.inf
-                self._work.set()
+            case [_, _, queue]:
+                self._left.add(queue)
+        self._work.set()
