@@ -213,6 +213,14 @@ def test_looks_and_counts_skip_the_messages_that_an_old_snapshot_keeps(store_url
         assert 10 * cost(time.time() - 3600) < cost(0.0)
 
 
+def test_no_statement_can_read_the_index_of_the_queues_to_find_an_id(db):
+    """If old snapshots make the table large and its statistics empty, the planner took that way, and read the whole index."""
+    db.execute("set enable_seqscan = off; set enable_bitmapscan = off")
+    with db.transaction(force_rollback=True):
+        db.execute("alter table rota.message drop constraint message_pkey")
+        assert "Index Cond" not in str(db.execute("explain delete from rota.message where id = 1").fetchall())
+
+
 async def test_both_links_go_on_after_their_connections_were_ended(broker, db):
     async with Pair(broker) as pair:
         got = await pair.collect(ack=False)

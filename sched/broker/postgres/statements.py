@@ -144,7 +144,7 @@ with q as materialized (
 acked as (delete from rota.message m where id = any(%(acks)s::bigint[]) and {_MINE}),
 picked as materialized (
   select x.id from q cross join lateral (
-    select id from ({_lanes("m.id", rest="order by m.visible_at, m.id limit q.most for update skip locked")}) waiting limit q.most) x
+    select id from ({_lanes("m.id", rest="order by m.visible_at, m.id + 0 limit q.most for update skip locked")}) waiting limit q.most) x
   where case when q.priority >= 0 then true else not exists (
     select from rota.consumer c where (c.room ->> q.name)::int > q.priority and c.until > {_NOW} and c.id <> %(me)s) end
 ),

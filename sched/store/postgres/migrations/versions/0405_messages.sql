@@ -17,7 +17,8 @@ create table rota.message (
   body bytea not null
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0,
         toast.autovacuum_vacuum_cost_delay = 0);
-create index message_waiting on rota.message (queue, redelivered, visible_at, id);
+-- With a plain `id`, the planner may read this whole index to find one message.
+create index message_waiting on rota.message (queue, redelivered, visible_at, (id + 0));
 
 create table rota.consumer (
   id uuid primary key,
