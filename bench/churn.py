@@ -137,7 +137,7 @@ def afterwards(churn: Churn, options: argparse.Namespace, report: Report) -> Non
     """Report the size of the table of messages while jobs go on without the old snapshot."""
     for n in range(5):
         ended = finished(churn.settle(options.afterwards / 4 if n else 0))
-        megabytes = churn.bench.value("select pg_total_relation_size('rota.message')") / 1e6
+        megabytes = churn.bench.value("select pg_total_relation_size('rota.broker_message')") / 1e6
         report.add(
             "messages after the snapshot", seconds=n * options.afterwards / 4, jobs=ended, mb=round(megabytes, 1)
         )

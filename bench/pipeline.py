@@ -101,7 +101,7 @@ class Product:
     def _counting(self) -> Iterator[Callable[[], int]]:
         """Yield a function that counts the messages."""
         if self.bench.broker == "store":
-            yield lambda: self.bench.value("select count(*) from rota.message")
+            yield lambda: self.bench.value("select count(*) from rota.broker_message")
             return
         with pika.BlockingConnection(pika.URLParameters(self.bench.broker)) as connection:
             channel = connection.channel()

@@ -20,7 +20,7 @@ from tests import trust
 from tests.waiting import BOUND, until_async
 
 ADD = """
-insert into rota.message (queue, visible_at, properties, body)
+insert into rota.broker_message (queue, visible_at, properties, body)
 select 'rota.q.mail', clock_timestamp() - %s::interval, '{}', convert_to(n::text, 'utf8') from generate_series(1, %s) n
 """
 OWN_SESSIONS = "from pg_stat_activity where datname = current_database() and application_name ~ '^rota'"
@@ -45,7 +45,7 @@ def no_polls(monkeypatch):
 
 
 async def until_room(db, consumers):
-    await until_async(lambda: db.execute("select from rota.consumer where room ? %s", [MAIL]).rowcount == consumers)
+    await until_async(lambda: db.execute("select from rota.broker_consumer where room ? %s", [MAIL]).rowcount == consumers)
 
 
 async def test_the_messages_of_a_consumer_return_when_its_lease_ends_and_it_starts_again(broker, db, monkeypatch):
@@ -53,26 +53,26 @@ async def test_the_messages_of_a_consumer_return_when_its_lease_ends_and_it_star
     async with Pair(broker) as pair:
         got = await pair.collect(ack=False)
         await pair.send("held")
-        await until_async(lambda: got and db.execute("select from rota.message where holder is not null").rowcount)
-        db.execute("delete from rota.consumer")
+        await until_async(lambda: got and db.execute("select from rota.broker_message where holder is not null").rowcount)
+        db.execute("delete from rota.broker_consumer")
         await until_async(lambda: len(got) == 2)
         assert (bodies(got), got[1].redelivered) == (["held", "held"], True)
         assert not pair.consumer.ack(got[0])
         assert pair.consumer.ack(got[1])
-        await until_async(lambda: not db.execute("select from rota.message").rowcount)
+        await until_async(lambda: not db.execute("select from rota.broker_message").rowcount)
 
 
 async def test_any_consumer_returns_the_messages_of_one_that_was_killed(broker, db):
     killed, slow = uuid.uuid4(), uuid.uuid4()
     db.execute(
-        "insert into rota.consumer values (%s, now() - interval '1 s'), (%s, now() + interval '1 h')", [killed, slow]
+        "insert into rota.broker_consumer values (%s, now() - interval '1 s'), (%s, now() + interval '1 h')", [killed, slow]
     )
     db.execute(ADD, ["0 s", 2])
-    db.execute("update rota.message set holder = case body when '1' then %s else %s end", [killed, slow])
+    db.execute("update rota.broker_message set holder = case body when '1' then %s else %s end", [killed, slow])
     async with Pair(broker) as pair:
         got = await pair.collect(ack=False)
         await until_async(lambda: got)
-        assert db.execute("select body from rota.message where holder = %s", [slow]).fetchall() == [(b"2",)]
+        assert db.execute("select body from rota.broker_message where holder = %s", [slow]).fetchall() == [(b"2",)]
         assert bodies(got) == ["1"]
 
 
@@ -90,7 +90,7 @@ async def test_a_message_that_returns_comes_before_the_backlog(broker):
 async def test_a_publish_wakes_no_process_that_was_killed_and_tells_of_a_delayed_message(broker, db, no_polls):
     room = json.dumps({MAIL: 0})
     db.execute(
-        "insert into rota.consumer select gen_random_uuid(), now() + interval '1 h', %s, %s, %s from generate_series(1, 50)",
+        "insert into rota.broker_consumer select gen_random_uuid(), now() + interval '1 h', %s, %s, %s from generate_series(1, 50)",
         [[MAIL], room, [MAIL]],
     )
     async with Pair(broker) as pair:
@@ -110,18 +110,18 @@ async def test_a_message_whose_copy_is_in_the_notification_ends_with_a_holder(br
         copies, take_copy = [], pair.consumer._take_copy
         pair.consumer._take_copy = lambda *copy: copies.append(copy) or (fate == "held" and take_copy(*copy))
         got = await pair.collect(ack=False)
-        await until_async(lambda: db.execute("select from rota.consumer where spare <> '{}'").rowcount)
+        await until_async(lambda: db.execute("select from rota.broker_consumer where spare <> '{}'").rowcount)
         await pair.send("two words")
         await until_async(lambda: copies)
         if fate == "unwanted":
             await pair.consumer.cancel()
             take_copy(*copies[0])
-            await until_async(lambda: db.execute("select from rota.message where redelivered").rowcount)
+            await until_async(lambda: db.execute("select from rota.broker_message where redelivered").rowcount)
             got = await pair.collect(ack=False)
-        await until_async(lambda: got and db.execute("select from rota.message where holder is not null").rowcount)
+        await until_async(lambda: got and db.execute("select from rota.broker_message where holder is not null").rowcount)
         assert (got[0].body, got[0].properties.message_id) == (b"two words", "two words")
         pair.consumer.ack(got[0])
-        await until_async(lambda: not db.execute("select from rota.message").rowcount)
+        await until_async(lambda: not db.execute("select from rota.broker_message").rowcount)
 
 
 async def test_idle_consumers_share_a_burst_and_one_that_is_full_passes_the_rest_on(broker, db, no_polls):
@@ -209,7 +209,7 @@ def test_looks_and_counts_skip_the_messages_that_an_old_snapshot_keeps(store_url
     with psycopg.connect(store_url) as old:
         old.execute("set transaction isolation level repeatable read; select from rota.queue")
         db.execute(ADD, ["1 day", 20_000])
-        db.execute("delete from rota.message")
+        db.execute("delete from rota.broker_message")
         assert 10 * cost(time.time() - 3600) < cost(0.0)
 
 
@@ -217,8 +217,8 @@ def test_no_statement_can_read_the_index_of_the_queues_to_find_an_id(db):
     """If old snapshots make the table large and its statistics empty, the planner took that way, and read the whole index."""
     db.execute("set enable_seqscan = off; set enable_bitmapscan = off")
     with db.transaction(force_rollback=True):
-        db.execute("alter table rota.message drop constraint message_pkey")
-        assert "Index Cond" not in str(db.execute("explain delete from rota.message where id = 1").fetchall())
+        db.execute("alter table rota.broker_message drop constraint broker_message_pkey")
+        assert "Index Cond" not in str(db.execute("explain delete from rota.broker_message where id = 1").fetchall())
 
 
 async def test_both_links_go_on_after_their_connections_were_ended(broker, db):
@@ -237,14 +237,14 @@ async def test_both_links_go_on_after_their_connections_were_ended(broker, db):
 
 async def test_a_link_whose_work_fails_names_the_cause_and_recovers(store_url, db):
     async with Pair(open_broker("store", store=trust.as_role("worker", store_url))) as pair:
-        db.execute("alter table rota.message add constraint nothing check (false) not valid")
+        db.execute("alter table rota.broker_message add constraint nothing check (false) not valid")
 
         async def reported():
             assert await pair.send("refused") is Publish.UNKNOWN
             return pair.publisher.problems()
 
         assert '"nothing"' in (await until_async(reported))["broker"]
-        db.execute("alter table rota.message drop constraint nothing")
+        db.execute("alter table rota.broker_message drop constraint nothing")
         await until_async(lambda: pair.publisher.up)
         assert await pair.send("taken") is Publish.CONFIRMED
 
@@ -255,7 +255,7 @@ async def test_behind_a_pooler_a_consumer_polls_and_an_empty_look_writes_nothing
         await pair.send("polled")
         await until_async(lambda: got)
         assert await pair.publisher.passive(MAIL) == Depth(0, 1)
-        await until_async(lambda: not db.execute("select from rota.message").rowcount)
+        await until_async(lambda: not db.execute("select from rota.broker_message").rowcount)
         with db.transaction():
             look = json.dumps([{"name": MAIL, "most": 10, "priority": 0, "low": 0}])
             db.execute(statements.TAKE, {"queues": look, "acks": "{}", "copies": "{}", "me": pair.consumer._me})

@@ -25,5 +25,5 @@ def test_pgp_01_doctor_reports_dead_rows_and_the_session_that_keeps_them(house, 
         assert "duty has " in checks["bloat"].text
         assert "see `snapshot`" in checks["bloat"].remedy
     figures = {each["name"]: each for each in checks["bloat"].figures}
-    assert set(figures) == {"job", "run", "dead", "key", "member", "duty", "event"}
+    assert set(figures) == {"job", "run", "dead", "key", "member", "duty", "event", "broker_message", "broker_consumer"}
     assert figures["duty"]["limit"] == 50

@@ -37,13 +37,13 @@ def test_jobs_run_retry_die_and_are_cancelled(fleet):
             with pytest.raises(RunFailed) as failed:
                 client.wait(job, timeout=BOUND)
             assert failed.value.outcome == outcome
-    fleet.until("all messages to be settled", lambda: not fleet.value("select count(*) from rota.message"))
+    fleet.until("all messages to be settled", lambda: not fleet.value("select count(*) from rota.broker_message"))
 
 
 def test_commands_reach_the_broker_and_say_what_needs_rabbitmq(store_url, tmp_path):
     with ready_fleet(store_url, "store", tmp_path) as fleet:
         fleet.db.execute(
-            "insert into rota.message (queue, visible_at, properties, body) "
+            "insert into rota.broker_message (queue, visible_at, properties, body) "
             """values ('rota.q.demo', now(), '{"message_id": "odd"}', 'no JSON')"""
         )
         (row,) = fleet.until("a parked message", lambda: fleet.rota("parked", "list", "--json").splitlines())
@@ -110,4 +110,4 @@ def test_the_broker_changes_under_load_there_and_back(store_url, broker_url, tmp
         waits = "select min(begun_at - due_at) >= interval '8 s' from rota.history where handler = 'snoozing_effect'"
         assert fleet.value(waits)
         assert fleet.value("select count(*) from rota.run where ready_at = retry_at") == 2
-        assert fleet.value("select count(*) from rota.message") == 0
+        assert fleet.value("select count(*) from rota.broker_message") == 0

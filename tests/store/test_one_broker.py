@@ -56,7 +56,7 @@ def test_a_change_publishes_waiting_runs_at_once_and_retries_at_their_time(house
     house.run(house.store.settle([End(begun.key, begun.fence, "retry", seconds=3600.0)]))
     house.run(house.store.leave(scheduler, {}, failing.dispatch))
     house.run(house.store.leave(worker))
-    add = "insert into rota.message (queue, visible_at, properties, body) values (%s, now(), '{}', '')"
+    add = "insert into rota.broker_message (queue, visible_at, properties, body) values (%s, now(), '{}', '')"
     for queue in ("rota.q.mail", "rota.parked"):
         house.bed.sql(add, queue)
 
@@ -66,7 +66,7 @@ def test_a_change_publishes_waiting_runs_at_once_and_retries_at_their_time(house
         assert house.begin(join(house, STORE, "worker"), waiting) == [], "the message in the former broker is void"
     again = house.claim(scheduler)
     assert [each.job_id for each in again] == [waiting.job_id][:moved]
-    assert house.bed.sql("select count(*), min(queue) from rota.message") == [(1 if moved else 2, "rota.parked")]
+    assert house.bed.sql("select count(*), min(queue) from rota.broker_message") == [(1 if moved else 2, "rota.parked")]
     if moved:
         house.bed.pass_time(3601)
         assert [each.job_id for each in house.claim(scheduler)] == [failing.job_id]

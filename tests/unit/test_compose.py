@@ -45,7 +45,7 @@ def test_every_long_running_service_has_a_health_check():
     services = text[text.index("\nservices:") : text.index("\nvolumes:")]
     blocks = re.split(r"\n  (?=[a-z0-9-]+:)", services)[1:]
     for block in blocks:
-        inherited = re.search(r"<<: \*(member|alone)", block) or block.split(":")[1].strip() in {
+        inherited = re.search(r"<<: \*(member|alone)", block) or block.split()[1] in {
             "*scheduler",
             "*worker",
         }

@@ -73,5 +73,5 @@ def test_the_protocol_rules_that_the_code_cites_exist():
     code = "".join(
         path.read_text(encoding="utf-8") for folder in ("sched", "workers") for path in (ROOT / folder).rglob("*.py")
     )
-    assert numbers == [str(n) for n in range(1, 15)]
+    assert numbers == [str(n) for n in range(1, 16)]
     assert set(re.findall(r"rule (\d+) of docs/explanation/protocol", code)) <= set(numbers)

@@ -1,7 +1,7 @@
-"""The broker in the Postgres store, for `ROTA_BROKER=store`. Each message is a row of `rota.message`.
+"""The broker in the Postgres store, for `ROTA_BROKER=store`. Each message is a row of `rota.broker_message`.
 
 A publisher inserts rows. A consumer writes its id into the rows that it takes, and deletes them after the ack. Its row in
-`rota.consumer` is its lease: when that ends, the messages that it holds return to their queues.
+`rota.broker_consumer` is its lease: when that ends, the messages that it holds return to their queues.
 
 Nothing outside Rota can publish or subscribe, so this broker has no commands and no events.
 """

@@ -48,7 +48,7 @@ def _wake(messages: str) -> str:
   select count(pg_notify('{CHANNEL}' || id, concat_ws(' ', {_seconds(_NOW)}, share, queue))) from (
     select c.id, w.queue, case count(*) over peers when 1 then 0 else ceil(w.n::float8 / count(*) over peers) end as share
     from (select queue, count(*) as n from {messages} group by queue) w cross join lateral (
-      select c.id from rota.consumer c
+      select c.id from rota.broker_consumer c
       where case when c.room ? w.queue then {_LISTENS} end
       order by (c.room ->> w.queue)::int desc, random() limit w.n) c
     window peers as (partition by w.queue)) woken)"""
@@ -57,7 +57,7 @@ def _wake(messages: str) -> str:
 def _lanes(select: str, since: str = "between to_timestamp(q.low) and", rest: str = "") -> str:
     """Reads the messages of the queue `q` that no one holds, the returned ones first."""
     return " union all ".join(
-        f"select * from (select {select} from rota.message m where m.queue = q.name and {lane} and m.holder is null "
+        f"select * from (select {select} from rota.broker_message m where m.queue = q.name and {lane} and m.holder is null "
         f"and m.visible_at {since} {_NOW} {rest}) lane"
         for lane in ("m.redelivered", "not m.redelivered")
     )
@@ -67,23 +67,23 @@ def _earliest(since: str = "between to_timestamp(q.low) and") -> str:
     return f"(select {_seconds('min(visible_at)')} from ({_lanes('visible_at', since, 'order by 1 limit 1')}) earliest)"
 
 
-DECLARE = "insert into rota.message_queue select unnest(%(queues)s::text[]) order by 1 on conflict do nothing"
+DECLARE = "insert into rota.broker_queue select unnest(%(queues)s::text[]) order by 1 on conflict do nothing"
 
 REMOVE = f"""
 with gone as (
-  delete from rota.message_queue q where q.name = any(%(queues)s::text[])
-    and not exists (select from rota.message m where m.queue = q.name)
-    and not exists (select from rota.consumer c where q.name = any(c.queues) and c.until > {_NOW})
+  delete from rota.broker_queue q where q.name = any(%(queues)s::text[])
+    and not exists (select from rota.broker_message m where m.queue = q.name)
+    and not exists (select from rota.broker_consumer c where q.name = any(c.queues) and c.until > {_NOW})
   returning q.name
 )
-select name from rota.message_queue where name = any(%(queues)s::text[]) except select name from gone
+select name from rota.broker_queue where name = any(%(queues)s::text[]) except select name from gone
 """
 """Returns the queues that stay. If a publish races with it, the message waits until someone consumes its queue."""
 
 DEPTHS = f"""
-select exists (select from rota.message_queue where name = q.name), w.messages, coalesce((
+select exists (select from rota.broker_queue where name = q.name), w.messages, coalesce((
     select jsonb_object_agg(name, n) from (
-      select name, count(*) as n from rota.consumer c, unnest(c.queues) name where c.until > {_NOW} group by name) counts
+      select name, count(*) as n from rota.broker_consumer c, unnest(c.queues) name where c.until > {_NOW} group by name) counts
   ) ->> q.name, '0')::int, w.first, {_seconds(_NOW)}
 from unnest(%(queues)s::text[], %(lows)s::float8[]) with ordinality q(name, low, n) cross join lateral (
   select count(*) as messages, {_seconds("min(visible_at)")} as first from ({_lanes("visible_at")}) waiting) w
@@ -92,12 +92,12 @@ order by q.n
 
 PUBLISH = f"""
 with sent as (
-  select s.*, exists (select from rota.message_queue where name = s.queue) as known
+  select s.*, exists (select from rota.broker_queue where name = s.queue) as known
   from unnest(%(queues)s::text[], %(delays)s::int[], %(bodies)b::bytea[], %(properties)s::text[])
     with ordinality s(queue, delay, body, properties, n)
 ),
 added as (
-  insert into rota.message (queue, visible_at, body, properties)
+  insert into rota.broker_message (queue, visible_at, body, properties)
   select case when known then queue else '{PARKED}' end, {_NOW} + make_interval(secs => delay), body, properties::json
   from sent where known or delay > 0 order by n returning queue
 )
@@ -107,10 +107,10 @@ select array(select n - 1 from sent where not known and delay = 0), {_wake("adde
 
 HAND = f"""
 with c as materialized (
-  select id from rota.consumer c where case when %(queue)s::text = any(c.spare) then {_LISTENS} end order by random() limit 1
+  select id from rota.broker_consumer c where case when %(queue)s::text = any(c.spare) then {_LISTENS} end order by random() limit 1
 )
-insert into rota.message as m (queue, visible_at, body, properties)
-select name, {_NOW} + interval '2 s', %(body)s, %(properties)s::json from rota.message_queue, c where name = %(queue)s::text
+insert into rota.broker_message as m (queue, visible_at, body, properties)
+select name, {_NOW} + interval '2 s', %(body)s, %(properties)s::json from rota.broker_queue, c where name = %(queue)s::text
 returning (select pg_notify('{CHANNEL}' || c.id, concat_ws(' ', 'copy', m.id, m.queue, encode(m.body, 'hex'), m.properties)) from c)
 """
 """Publishes one message, with a copy in the notification, if a consumer has room to spare. That saves a millisecond, and a look.
@@ -120,17 +120,17 @@ The consumer has two seconds to become its holder. After that it is a message li
 
 TELL = f"select pg_notify('{BROADCAST}', note) from unnest(%(notes)s::text[]) note"
 
-JOIN = f"insert into rota.consumer (id, until) values (%(me)s, {_NOW} + make_interval(secs => %(lease)s))"
+JOIN = f"insert into rota.broker_consumer (id, until) values (%(me)s, {_NOW} + make_interval(secs => %(lease)s))"
 
 LISTENING = f"select pg_advisory_lock({_LISTENER}, uuid_hash(%s::uuid))"
 
 ANNOUNCE = f"""
 with me as (
-  update rota.consumer set until = {_NOW} + make_interval(secs => %(lease)s), queues = %(queues)s::text[], room = %(room)s::jsonb,
+  update rota.broker_consumer set until = {_NOW} + make_interval(secs => %(lease)s), queues = %(queues)s::text[], room = %(room)s::jsonb,
     spare = %(spare)s::text[]
   where id = %(me)s returning id
 )
-select exists (select from me), array(select id::text from rota.consumer where until < {_NOW} and id <> %(me)s), {_LAZY}
+select exists (select from me), array(select id::text from rota.broker_consumer where until < {_NOW} and id <> %(me)s), {_LAZY}
 """
 """Renews a lease. Returns whether the consumer still exists, and the others whose leases have ended."""
 
@@ -141,17 +141,17 @@ TAKE = f"""
 with q as materialized (
   select * from json_to_recordset(%(queues)s::json) q(name text, most int, priority int, low float8)
 ),
-acked as (delete from rota.message m where id = any(%(acks)s::bigint[]) and {_MINE}),
+acked as (delete from rota.broker_message m where id = any(%(acks)s::bigint[]) and {_MINE}),
 picked as materialized (
   select x.id from q cross join lateral (
     select id from ({_lanes("m.id", rest="order by m.visible_at, m.id + 0 limit q.most for update skip locked")}) waiting limit q.most) x
   where case when q.priority >= 0 then true else not exists (
-    select from rota.consumer c where (c.room ->> q.name)::int > q.priority and c.until > {_NOW} and c.id <> %(me)s) end
+    select from rota.broker_consumer c where (c.room ->> q.name)::int > q.priority and c.until > {_NOW} and c.id <> %(me)s) end
 ),
 wanted as materialized (select array(select id from picked) || %(copies)s::bigint[] as ids),
 taken as (
-  update rota.message set holder = %(me)s where id = any((select ids from wanted)::bigint[]) and holder is null
-    and id <> all(%(acks)s::bigint[]) and exists (select from rota.consumer where id = %(me)s and (select ids <> '{{}}' from wanted) for key share)
+  update rota.broker_message set holder = %(me)s where id = any((select ids from wanted)::bigint[]) and holder is null
+    and id <> all(%(acks)s::bigint[]) and exists (select from rota.broker_consumer where id = %(me)s and (select ids <> '{{}}' from wanted) for key share)
   returning *
 ),
 looked as materialized (select q.name, {_earliest()} as first, {_earliest(">")} as next from q)
@@ -165,7 +165,7 @@ _RETURNED = f"holder = null, redelivered = true, visible_at = {_NOW}"
 
 GIVE_BACK = f"""
 with back as (
-  update rota.message m set {_RETURNED}, queue = x.queue, properties = x.properties::json
+  update rota.broker_message m set {_RETURNED}, queue = x.queue, properties = x.properties::json
   from unnest(%(ids)s::bigint[], %(queues)s::text[], %(properties)s::text[]) x(id, queue, properties)
   where m.id = x.id and {_MINE} returning m.queue
 )
@@ -173,11 +173,11 @@ select {_wake("back")}
 """
 """Its commit is durable. Otherwise a consumer could hold a message without knowing it."""
 
-_END = "delete from rota.consumer where id = any(%(ids)s::uuid[]) and (id = %(me)s or until < statement_timestamp()) returning id::text"
+_END = "delete from rota.broker_consumer where id = any(%(ids)s::uuid[]) and (id = %(me)s or until < statement_timestamp()) returning id::text"
 
 # No index has `holder`, so that taking a message is a heap-only update.
 _RELEASE = f"""
-with back as (update rota.message set {_RETURNED} where holder = any(%(ids)s::uuid[]) returning queue)
+with back as (update rota.broker_message set {_RETURNED} where holder = any(%(ids)s::uuid[]) returning queue)
 select {_wake("back")}
 """
 
@@ -194,8 +194,8 @@ def end(ids: list[str], me: str) -> Transaction[None]:
 
 
 BROWSE = f"""
-select id, body, properties::text from rota.message
+select id, body, properties::text from rota.broker_message
 where queue = %(queue)s and holder is null and visible_at <= {_NOW} and id > %(after)s order by id limit %(most)s
 """
 
-DROP = "delete from rota.message where id = any(%(ids)s::bigint[])"
+DROP = "delete from rota.broker_message where id = any(%(ids)s::bigint[])"

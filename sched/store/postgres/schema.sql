@@ -419,16 +419,16 @@ create table rota.migration (version_num varchar(32) not null constraint migrati
 
 -- THE BROKER
 
-create table rota.broker (                  -- one row: the broker that all members use
+create table rota.broker_in_use (           -- one row: the broker that all members use
   only_row boolean primary key default true constraint broker_once check (only_row),
   name text not null,
   since bigint not null default 0           -- the message of a lower dispatch number is in a former broker
 );
 
 -- The other three tables are empty unless that broker is the store itself (sched/broker/postgres).
-create table rota.message_queue (name text primary key);
+create table rota.broker_queue (name text primary key);
 
-create table rota.message (
+create table rota.broker_message (
   id bigint generated always as identity primary key,
   queue text not null,                      -- the broker's name, such as rota.q.mail
   redelivered boolean not null default false,
@@ -439,9 +439,9 @@ create table rota.message (
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0,
         toast.autovacuum_vacuum_cost_delay = 0);
 -- With a plain `id`, the planner may read this whole index to find one message.
-create index message_waiting on rota.message (queue, redelivered, visible_at, (id + 0));
+create index broker_message_waiting on rota.broker_message (queue, redelivered, visible_at, (id + 0));
 
-create table rota.consumer (
+create table rota.broker_consumer (
   id uuid primary key,
   until timestamptz not null,               -- the end of its lease
   queues text[] not null default '{}',
@@ -783,6 +783,6 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 
 insert into rota.store default values;
 insert into rota.migration values ('0405');
-insert into rota.broker (name) values ('RabbitMQ');
+insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rota.sched.store.postgres.jobs.base import Base
     from rota.sched.store.views import Row
 
-HOT = ("job", "run", "dead", "key", "member", "duty", "event", "message", "consumer")
+HOT = ("job", "run", "dead", "key", "member", "duty", "event", "broker_message", "broker_consumer")
 """Tables whose rows change constantly."""
 
 OLD_SECONDS = 300.0
@@ -119,7 +119,7 @@ order by 1
 OWN_TABLES = (
     r"job|run|history(_\d{8}|_rest)?|dead|key|queue|limits|access|expected|handler|served|member|duty|store|migration|event|need"
     "|run_checkpoint|run_progress|former_name|applied_schedule|replaced_job|cancelled_run|paused_run|key_runner|former_key|latest_start|regating"
-    "|broker|message|message_queue|consumer"
+    "|broker_in_use|broker_message|broker_queue|broker_consumer"
 )
 """A pattern for the names of Rota's own tables."""
 

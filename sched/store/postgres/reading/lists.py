@@ -182,7 +182,7 @@ DAYS = f"""(
 ) x where day <= today order by day"""
 
 NOW = f"""
-select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker)
+select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker_in_use)
 """
 DAY_PAGE = 1000
 """The most rows in a page of today's history."""

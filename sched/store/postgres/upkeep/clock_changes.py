@@ -130,7 +130,7 @@ async def _recompute_all(link: AsyncLink, which: str) -> list[str]:
 def _set_back_runs() -> Steps[None]:
     yield Query(RUNS)
     # A worker defers a message that comes too early.
-    yield Query("update rota.message set visible_at = clock_timestamp() where visible_at > clock_timestamp()")
+    yield Query("update rota.broker_message set visible_at = clock_timestamp() where visible_at > clock_timestamp()")
 
 
 @transaction(pinned=True)

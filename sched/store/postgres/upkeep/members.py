@@ -34,9 +34,9 @@ from rota.member where state = 'live' order by id for update
 # Parked messages are no copies, so they stay.
 CHANGE_BROKER = """
 with dead as (update rota.member set state = 'dead', ended_at = clock_timestamp() where state = 'live'),
-copies as (delete from rota.message where queue <> 'rota.parked'),
+copies as (delete from rota.broker_message where queue <> 'rota.parked'),
 scan as (update rota.duty set looked_at = null where name = 'recovery')
-update rota.broker set name = %s, since = nextval('rota.number')
+update rota.broker_in_use set name = %s, since = nextval('rota.number')
 """
 
 
@@ -64,9 +64,9 @@ def join(new: NewMember) -> Steps[int]:
 
 def _use_broker(new: NewMember, broker: str) -> Steps[None]:
     """Changes the store's broker if necessary. Sweeps then publish all runs again that have an earlier dispatch number."""
-    ((former,),) = yield Query("select name from rota.broker for update")
+    ((former,),) = yield Query("select name from rota.broker_in_use for update")
     if broker.startswith(former):  # before the first member, the name has no details
-        yield Query("update rota.broker set name = %s where name <> %s", [broker, broker])
+        yield Query("update rota.broker_in_use set name = %s where name <> %s", [broker, broker])
         return
     others = yield Query(OTHERS)
     alive = [name for name, _, silent in others if not silent]

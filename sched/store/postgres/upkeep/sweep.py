@@ -114,7 +114,7 @@ alive as materialized (
     when r.state = 'running' then case when w.id is null then 'lost' end
     when r.expires_at <= t.at then 'expire'
     when r.ready_at is not null or not (r.{IDLE}) then null
-    when r.dispatch < (select since from rota.broker) then 'moved'
+    when r.dispatch < (select since from rota.broker_in_use) then 'moved'
     when s.state = 'live' and r.dispatch > s.watermark then null
     when r.state = 'retrying' then case when r.retry_at < t.at - t.wait then 'missing' end
     when s.id is null or r.dispatch > s.watermark then 'adopt'
