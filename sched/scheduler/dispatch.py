@@ -89,16 +89,11 @@ AGAIN_SECONDS = 1.0
 FULL_SECONDS = 0.5
 """The longest wait for confirms when the window is full."""
 FEW = 50
-"""After a round with fewer runs than this, the scheduler rests, unless a notification comes."""
+"""After a round with fewer runs than this, the scheduler pauses for as long as the round took, but at most REST_SECONDS.
+
+Otherwise a slow stream of jobs would cost a whole round for each job. A notification ends the pause.
+"""
 REST_SECONDS = 0.005
-
-
-def rest(moved: int, took: float) -> float:
-    """Returns the pause after a round that has moved a few runs: its own length, and up to six times that for more runs.
-
-    Otherwise a stream of jobs would cost a round, and a worker's begin and end, for every few jobs. On a busy server rounds take longer.
-    """
-    return min(REST_SECONDS, took) * min(6, max(1, moved - 1))
 
 
 @dataclass(eq=False)
@@ -161,7 +156,7 @@ class Dispatcher:
             elif wait:
                 await set_within(self.wake, wait)
             elif moved < FEW:
-                await set_within(self.wake, rest(moved, clock() - began))
+                await set_within(self.wake, min(REST_SECONDS, clock() - began))
 
     async def round(self) -> tuple[int, float]:
         """Claims and publishes once. Returns the number of runs, and the time in seconds until the next round."""
