@@ -45,7 +45,9 @@ def no_polls(monkeypatch):
 
 
 async def until_room(db, consumers):
-    await until_async(lambda: db.execute("select from rota.broker_consumer where room ? %s", [MAIL]).rowcount == consumers)
+    await until_async(
+        lambda: db.execute("select from rota.broker_consumer where room ? %s", [MAIL]).rowcount == consumers
+    )
 
 
 async def test_the_messages_of_a_consumer_return_when_its_lease_ends_and_it_starts_again(broker, db, monkeypatch):
@@ -53,7 +55,9 @@ async def test_the_messages_of_a_consumer_return_when_its_lease_ends_and_it_star
     async with Pair(broker) as pair:
         got = await pair.collect(ack=False)
         await pair.send("held")
-        await until_async(lambda: got and db.execute("select from rota.broker_message where holder is not null").rowcount)
+        await until_async(
+            lambda: got and db.execute("select from rota.broker_message where holder is not null").rowcount
+        )
         db.execute("delete from rota.broker_consumer")
         await until_async(lambda: len(got) == 2)
         assert (bodies(got), got[1].redelivered) == (["held", "held"], True)
@@ -65,7 +69,8 @@ async def test_the_messages_of_a_consumer_return_when_its_lease_ends_and_it_star
 async def test_any_consumer_returns_the_messages_of_one_that_was_killed(broker, db):
     killed, slow = uuid.uuid4(), uuid.uuid4()
     db.execute(
-        "insert into rota.broker_consumer values (%s, now() - interval '1 s'), (%s, now() + interval '1 h')", [killed, slow]
+        "insert into rota.broker_consumer values (%s, now() - interval '1 s'), (%s, now() + interval '1 h')",
+        [killed, slow],
     )
     db.execute(ADD, ["0 s", 2])
     db.execute("update rota.broker_message set holder = case body when '1' then %s else %s end", [killed, slow])
@@ -118,7 +123,9 @@ async def test_a_message_whose_copy_is_in_the_notification_ends_with_a_holder(br
             take_copy(*copies[0])
             await until_async(lambda: db.execute("select from rota.broker_message where redelivered").rowcount)
             got = await pair.collect(ack=False)
-        await until_async(lambda: got and db.execute("select from rota.broker_message where holder is not null").rowcount)
+        await until_async(
+            lambda: got and db.execute("select from rota.broker_message where holder is not null").rowcount
+        )
         assert (got[0].body, got[0].properties.message_id) == (b"two words", "two words")
         pair.consumer.ack(got[0])
         await until_async(lambda: not db.execute("select from rota.broker_message").rowcount)

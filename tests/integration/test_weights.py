@@ -40,7 +40,8 @@ def test_starts_follow_the_weights(store_url, broker_url, tmp_path, handler, bun
         fleet.start("scheduler")
         if alone:
             fleet.until(
-                "the backlogs", lambda: fleet.value("select count(*) from rota.broker_message") >= sum(BACKLOGS.values())
+                "the backlogs",
+                lambda: fleet.value("select count(*) from rota.broker_message") >= sum(BACKLOGS.values()),
             )
         else:
             with pika.BlockingConnection(pika.URLParameters(broker_url)) as connection:
