@@ -50,16 +50,20 @@ def check_json(value: object, path: str, depth: int = 0) -> None:
             check_json(item, f"{path}[{n}]", depth + 1)
     elif isinstance(value, dict):
         for key, item in value.items():
-            if depth < _DEEPEST and type(key) is str and is_simple(key) and is_simple(item):
-                continue
-            if not isinstance(key, str):
-                raise UsageError(f"{path} has the key {quoted(key)}: keys of JSON objects are text, use str(...)")
-            check_storable(key, f"a key of {path}")
-            check_json(item, f"{path}.{key}", depth + 1)
+            if type(key) is not str or not key.isascii() or "\0" in key:
+                _check_key(key, path)
+            if depth == _DEEPEST or not is_simple(item):
+                check_json(item, f"{path}.{key}", depth + 1)
     elif isinstance(value, str):
         check_storable(value, path)
     elif value is not None:
         _check_number(value, path)
+
+
+def _check_key(key: object, path: str) -> None:
+    if not isinstance(key, str):
+        raise UsageError(f"{path} has the key {quoted(key)}: keys of JSON objects are text, use str(...)")
+    check_storable(key, f"a key of {path}")
 
 
 def _check_number(value: object, path: str) -> None:

@@ -128,6 +128,8 @@ PARTS = (
          "Celery's own tracer runs each task, so that its signals, hooks, canvas and results stay as they are."),
     Part("celery._state", "_set_task_join_will_block(blocks) _get_active_apps get_current_app", (_CELERY,),
          "As in Celery's pool, a task that waits for another one gets an error instead of a deadlock. A sender in any thread finds its app."),
+    Part("celery.canvas:group", "_apply_tasks(self,tasks)", (_CELERY,),
+         "Rota wraps this method, to store the tasks of a group in batches. A transport cannot see where a group ends."),
     Part("asyncio", "_get_running_loop _set_running_loop", (_CELERY,),
          "The signals of Celery's worker come outside an event loop, in the thread of the tasks."),
     Part("sentry_sdk.scope:Scope",

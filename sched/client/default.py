@@ -22,10 +22,11 @@ from rota.sched.store import open_store
 from rota.sched.store.shared_links import ThreadedLink
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from rota.sched.handlers.context import Context
     from rota.sched.model.job import Call, JobRef, Origin
+    from rota.sched.model.submission import Submission
     from rota.sched.timing.schedule import When
 
 log = logging.getLogger(__name__)
@@ -49,6 +50,7 @@ class _Framework(NamedTuple):
     asubmit: Callable[..., Awaitable[JobRef]]
     joins: Callable[[Context], bool]
     clients: Callable[[], Clients]
+    submit_many: Callable[[Sequence[Submission]], list[JobRef]]
 
 
 @dataclass
@@ -81,13 +83,19 @@ def use_framework(
     asubmit: Callable[..., Awaitable[JobRef]],
     joins: Callable[[Context], bool],
     clients: Callable[[], Clients],
+    submit_many: Callable[[Sequence[Submission]], list[JobRef]] | None = None,
 ) -> None:
-    """Lets a framework submit in its own transactions. Both functions take a call, a time and the options.
+    """Lets a framework submit in its own transactions. The first two functions take a call, a time and the options.
 
     joins: whether a run has a transaction of the framework open, which then takes the job in place of the run.
     clients: returns the default clients of apps that name no store.
+    submit_many: stores several jobs faster than `submit` would.
     """
-    _process.framework = _Framework(submit, asubmit, joins, clients)
+
+    def one_by_one(items: Sequence[Submission]) -> list[JobRef]:
+        return [submit(item.call, item.when, **item.options) for item in items]
+
+    _process.framework = _Framework(submit, asubmit, joins, clients, submit_many or one_by_one)
 
 
 def sandbox_of(app: Origin | None) -> Client | None:
@@ -131,6 +139,12 @@ async def asubmit(call: Call, when: When, connection: object | None, options: An
     if way := _way(call, connection):
         return await way.asubmit(call, when, **options)
     return await clients_of(call.app).awaited.submit(call, when, connection=connection, **options)
+
+
+def submit_many(items: Sequence[Submission]) -> list[JobRef]:
+    """Submits jobs of one app in batches, the way that each of them would go alone."""
+    call = items[0].call
+    return (_way(call, None) or clients_of(call.app).blocking).submit_many(items)
 
 
 def is_direct(call: Call) -> bool:

@@ -311,6 +311,13 @@ def test_a_task_of_celery_is_sent_with_the_transaction(store_url, broker_url, tm
     assert till.entries() == ["started", "view kept kept"]
 
 
+def test_a_group_of_celery_is_sent_with_the_transaction(empty):
+    empty.manage("migrate")
+    empty.manage("shell", "-c", "import rota.contrib.celery, django_till.celery as c; c.send_group('view')")
+    jobs = empty.sql(f"select cast(args as text) from {'rota.' if empty.url else 'rota_'}job")
+    assert [json.loads(args)["text"] for args in jobs] == ["view kept"] * 4
+
+
 def test_rota_dev_with_a_celery_app_opens_no_store_beside_that_of_django(store_url, tmp_path):
     done = forks.run([forks.ROTA, "dev", "django_till.celery:app"], Till(tmp_path, store_url).env, cwd=tmp_path)
     assert done.returncode == 2

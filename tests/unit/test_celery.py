@@ -16,9 +16,9 @@ from celery import Celery, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject, TaskRevokedError, WorkerLostError
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
-from kombu.exceptions import OperationalError
+from kombu.exceptions import EncodeError, OperationalError
 from rota import Call, Each, Limit, Unreachable, UsageError
-from rota.contrib.celery import adopt, messages, together
+from rota.contrib.celery import adopt, groups, messages, together
 from rota.testing import Sandbox
 from sqlalchemy import text
 
@@ -203,6 +203,141 @@ def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(cele
     failures.append(Unreachable("the store is away"))
     with pytest.raises(OperationalError, match="the store is away"):
         celery.note.apply_async(retry=False)
+
+
+def test_a_sender_waits_for_the_store_as_its_retry_policy_says(celery, start, monkeypatch):
+    box, pauses, carry_out = start(), [], rota.Client._do
+
+    def unless_away(*args):
+        if len(pauses) < 4:
+            raise Unreachable("the store is away")
+        return carry_out(*args)
+
+    monkeypatch.setattr(rota.Client, "_do", unless_away)
+    monkeypatch.setattr("kombu.utils.functional.sleep", pauses.append)
+    with pytest.raises(OperationalError, match="the store is away"):
+        celery.note.apply_async([1], retry_policy={"max_retries": 1, "interval_start": 1})
+    assert sum(pauses) == 1
+    celery.note.apply_async([2], retry_policy={"max_retries": None, "interval_start": 1, "interval_step": 0})
+    box.run_due()
+    assert (len(pauses), noted(celery)) == (4, [2])
+
+
+def test_a_job_leaves_out_the_usual_headers_but_its_task_has_them(celery, start, heard):
+    @celery.task(bind=True, shared=False)
+    def look(self):
+        celery.calls.append(vars(self.request))
+
+    published, box = heard(signals.before_task_publish), start()
+    for options in ({}, {"serializer": "json", "compression": "zlib"}, {"retries": 2, "root_id": "r", "time_limit": 9}):
+        result = look.apply_async(**options)
+        stored = messages.headers_of(box.client.get(result.id).job["args"])
+        assert stored.keys() & {"lang", "stamps", "root_id"} == options.keys() & {"root_id"}
+        box.run_due()
+        sent = {name: value for name, value in published[-1]["headers"].items() if value is not None}
+        assert sent.items() <= celery.calls[-1].items()
+        assert celery.calls[-1]["properties"]["correlation_id"] == result.id
+
+
+@pytest.fixture
+def batches(monkeypatch):
+    """The sizes of the batches that groups try to store. Each of its `failures` is raised after one of them."""
+    found, real = mock.Mock(sizes=[], failures=[]), groups.sending.default.submit_many
+
+    def submit_many(items):
+        found.sizes.append(len(items))
+        refs = real(items)
+        if found.failures:
+            raise found.failures.pop()
+        return refs
+
+    monkeypatch.setattr(groups, "BATCH_SECONDS", BOUND)
+    monkeypatch.setattr(groups.sending.default, "submit_many", submit_many)
+    return found
+
+
+def notes(celery, *values):
+    return [celery.note.s(value) for value in values]
+
+
+def noted(celery):
+    return sorted(args[0] for args, _ in celery.calls)
+
+
+def test_a_list_of_tasks_is_one_batch_also_in_a_chord_and_in_a_task(celery, start, batches):
+    @celery.task(shared=False)
+    def fan_out():
+        group(notes(celery, 4, 5, 6, 7))()
+
+    box = start()
+    group([*notes(celery, 1, 2), chain(celery.add.s(1, 2), celery.note.s())])()
+    total = chord([celery.add.s(0, 1), celery.add.s(0, 2)])(celery.add.s([9]))
+    fan_out.delay()
+    box.advance("1m")
+    assert (noted(celery), total.get(timeout=1)) == ([1, 2, 3, 4, 5, 6, 7], [1, 2, 9])
+    assert (batches.sizes[0], batches.sizes[-1], len(batches.sizes)) == (3, 4, 3)
+
+
+def test_a_batch_ends_after_its_time(celery, start, batches, heard, monkeypatch):
+    published, box = heard(signals.before_task_publish), start()
+    monkeypatch.setattr(groups, "time", mock.Mock(monotonic=lambda: len(published)))
+    monkeypatch.setattr(groups, "BATCH_SECONDS", 3)
+    group(notes(celery, *range(8)))()
+    box.run_due()
+    assert (batches.sizes, noted(celery)) == ([3, 3, 2], list(range(8)))
+
+
+def test_a_generator_finds_its_earlier_tasks_stored(celery, start, batches):
+    box, stored = start(), []
+
+    def members():
+        for n in range(5):
+            stored.append(sum(job["handler"] == "shop-note" for job in box.client.jobs()))
+            yield celery.note.s(n)
+
+    group(members())()
+    assert (stored[-1] >= 2, batches.sizes) == (True, [])  # Celery reads up to two ahead
+
+
+def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, start, batches):
+    box = start()
+    batches.failures += [Unreachable("the answer is lost")] * 5
+    group(notes(celery, 1, 2, 3)).apply_async(retry_policy={"max_retries": 5, "interval_step": 0})
+    box.run_due()
+    assert (batches.sizes, noted(celery)) == ([3] * 6, [1, 2, 3])
+    batches.failures.append(Unreachable("the store is away"))
+    with pytest.raises(OperationalError, match="the store is away"):
+        group(notes(celery, 4, 5, 6)).apply_async(retry=False)
+    assert len(batches.sizes) == 7
+
+
+@pytest.mark.parametrize(("value", "error"), [(object(), EncodeError), ("x" * 2**20, UsageError)], ids=["odd", "large"])
+def test_a_group_sends_the_tasks_before_a_faulty_one(celery, start, batches, value, error):
+    box = start()
+    with pytest.raises(error):
+        group(notes(celery, 1, 2, value, 3, 4))()
+    celery.note.delay(5)
+    box.run_due()
+    assert noted(celery) == [1, 2, 5]
+
+
+def test_a_taken_or_revoked_id_hinders_no_other_task_of_a_group(celery, start, batches):
+    box = start()
+    celery.note.apply_async([0], task_id="b", countdown=9)
+    celery.control.revoke("c")
+    group([celery.note.s(n).set(task_id=name) for n, name in enumerate("abcd", 1)])()
+    box.advance("1m")
+    assert (noted(celery), celery.AsyncResult("c").state) == ([0, 1, 2, 4], "REVOKED")
+
+
+def test_an_eager_sandbox_runs_each_task_of_a_group_once(celery, batches):
+    @celery.task(shared=False)
+    def relay(n):
+        celery.note.delay(n)
+
+    with Sandbox(adopt(celery), eager=True):
+        group([relay.s(n) for n in range(3)])()
+        assert noted(celery) == [0, 1, 2]
 
 
 def test_what_rota_cannot_do_raises_an_error_that_names_it(celery, start):
@@ -537,7 +672,7 @@ def test_the_concurrency_is_that_of_celery(celery, given, expected):
 def test_threads_share_commits_and_one_taken_id_hinders_no_other_task(celery, start, monkeypatch):
     box, sizes, real = start(), [], together.plans.submitting_each
     line = together._lines.get()
-    monkeypatch.setattr(together, "SHARE_SECONDS", BOUND)
+    monkeypatch.setattr(together, "WAIT_SECONDS", BOUND)
     monkeypatch.setattr(together, "plans", mock.Mock(submitting_each=lambda *a: sizes.append(len(a[1])) or real(*a)))
     monkeypatch.setattr("rota.contrib.celery.sending._get_active_apps", lambda: [celery])
     for ids in ("abc", "cde"):

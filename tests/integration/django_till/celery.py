@@ -1,6 +1,6 @@
 """The project's app of Celery."""
 
-from celery import Celery, signals
+from celery import Celery, group, signals
 from django.db import transaction
 
 app = Celery("till", backend="disabled")
@@ -19,6 +19,17 @@ def send(text, task=note):
     for fate in ("undone", "kept"):
         with transaction.atomic():
             task.delay(f"{text} {fate}")
+            transaction.set_rollback(fate == "undone")
+
+
+@app.task
+def send_group(text):
+    for fate in ("undone", "kept"):
+        with transaction.atomic():
+            first = note.s(f"{text} {fate}")
+            first.freeze()
+            group([note.s(f"{text} {fate}"), note.s(f"{text} {fate}")])()
+            group([first, first])()  # the second finds its id taken
             transaction.set_rollback(fate == "undone")
 
 

@@ -5,7 +5,7 @@ argument `_celery`, the *envelope*:
 
     positional  the names of the arguments that were given by position
     orders      the keys of those objects whose order Rota's JSON would change
-    headers, properties, embed   as in Celery's protocol
+    headers, properties, embed   as in Celery's protocol, without the values that nearly all messages have
     body        the whole body, instead of named arguments and `embed`, if JSON in a store cannot hold it exactly
     lifetime    for a schedule: the seconds after which a tick expires
 
@@ -42,6 +42,7 @@ _OWN_HEADERS = {*vars(Context), "task"} - {"timelimit", "ignore_result", "shadow
 """The headers that only Celery sets."""
 _OPTIONAL = ("eta", "expires", "group", "group_index", "parent_id", "shadow", "stamped_headers")
 """The headers that are left out if they are None, which is what a request has without them."""
+_SCALARS = frozenset({str, int, bool, type(None)})
 _EMBEDDED = ("callbacks", "errbacks", "chain", "chord")
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 _canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode
@@ -99,7 +100,8 @@ def pack(sent: Mapping[str, Any], parameters: Sequence[str] = ()) -> dict[str, A
     parameters: the names of the task's positional parameters, if the sender knows them.
     """
     headers = {name: value for name, value in sent["headers"].items() if value is not None or name not in _OPTIONAL}
-    around = json.loads(kombu_json.dumps({"headers": headers, "properties": sent["properties"]}))
+    usual_headers, usual_properties = _usual(headers)
+    around = {"headers": _unusual(headers, usual_headers), "properties": _unusual(sent["properties"], usual_properties)}
     body, packed = sent["body"], headers.get("compression")
     if sent["content-type"] == JSON and not packed:
         try:
@@ -114,6 +116,20 @@ def pack(sent: Mapping[str, Any], parameters: Sequence[str] = ()) -> dict[str, A
     }
     shown = {name: clean(str(headers.get(f"{name}repr", ""))) for name in ("args", "kwargs")}
     return {ENVELOPE: {"body": kind, "around": json.dumps(around), "shown": shown}}
+
+
+def _usual(headers: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The headers and properties that the message of a task has unless it says otherwise. Stored jobs rely on these values."""
+    if "id" not in headers:
+        return {}, {}
+    first = {"lang": "py", "retries": 0, "timelimit": [None, None], "replaced_task_nesting": 0, "stamps": {}}
+    return {**first, "root_id": headers["id"]}, {"correlation_id": headers["id"]}
+
+
+def _unusual(fields: Mapping[str, Any], usual: Mapping[str, Any]) -> dict[str, Any]:
+    """The other fields, as JSON."""
+    kept = {name: value for name, value in fields.items() if name not in usual or value != usual[name]}
+    return kept if _SCALARS.issuperset(map(type, kept.values())) else json.loads(kombu_json.dumps(kept))
 
 
 def _by_name(body: list[Any], around: dict[str, Any], parameters: Sequence[str]) -> dict[str, Any]:
@@ -144,7 +160,8 @@ def _note_orders(value: Any, orders: dict[frozenset[str], list[str]]) -> None:
         value = list(value.values())
     if type(value) is list:
         for each in value:
-            _note_orders(each, orders)
+            if type(each) not in _SCALARS:
+                _note_orders(each, orders)
     elif type(value) is float and (not abs(value) < 1e16 or (value == 0 and math.copysign(1, value) < 0)):
         raise _Inexact
 
@@ -179,14 +196,20 @@ def unpack(arguments: Mapping[str, Any], meta: Mapping[str, Any], accept: Sequen
             )
         around = kombu_json.loads(envelope["around"])
         args, kwargs, embed = _load(envelope["body"], around["headers"].get("compression"), accept)
-        return Message(args, kwargs, embed or {}, **around)
+        return _message(args, kwargs, embed or {}, **around)
     if missing := [name for name in envelope.get("positional", ()) if name not in named]:
         raise NoRetry(f"the job lacks the argument {missing[0]}: redrive it with that argument")
     args = [named.pop(name) for name in envelope.get("positional", ())]
-    parts = [args, named, *(envelope.get(name, {}) for name in ("embed", "headers", "properties"))]
+    parts = [args, named, envelope.get("embed", {}), envelope.get("headers", {}), envelope.get("properties", {})]
     orders = {frozenset(keys): keys for keys in envelope.get("orders", ())}
-    args, kwargs, embed, headers, properties = kombu_json.loads(json.dumps(_ordered(parts, orders)))
-    return Message(args, kwargs, embed, headers, properties, envelope.get("lifetime"))
+    message = _message(*_decoded(parts, orders))
+    message.lifetime = envelope.get("lifetime")
+    return message
+
+
+def _message(args: Any, kwargs: Any, embed: Any, headers: dict[str, Any], properties: dict[str, Any]) -> Message:
+    usual_headers, usual_properties = _usual(headers)
+    return Message(args, kwargs, embed, usual_headers | headers, usual_properties | properties)
 
 
 def _is_harmless(envelope: object) -> bool:
@@ -203,7 +226,12 @@ def _load(body: Mapping[str, str], packed: str | None, accept: Sequence[str]) ->
     return serialization.loads(text, body["type"], body["encoding"], accept=allowed)
 
 
-def _ordered(value: Any, orders: Mapping[frozenset[str], list[str]]) -> Any:
-    if type(value) is dict:
-        return {key: _ordered(value[key], orders) for key in orders.get(frozenset(value)) or sorted(value)}
-    return [_ordered(each, orders) for each in value] if type(value) is list else value
+def _decoded(value: Any, orders: Mapping[frozenset[str], list[str]]) -> Any:
+    """A copy with the keys in their order, and with kombu's types, such as dates."""
+    if type(value) is list:
+        return [_decoded(each, orders) for each in value]
+    if type(value) is not dict:
+        return value
+    keys = (orders and orders.get(frozenset(value))) or sorted(value)
+    members = {key: each if type(each := value[key]) in _SCALARS else _decoded(each, orders) for key in keys}
+    return kombu_json.object_hook(members)

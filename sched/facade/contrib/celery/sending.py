@@ -19,15 +19,16 @@ from typing import TYPE_CHECKING, Any
 from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages, together
 from rota.contrib.celery.messages import name_of
-from rota.sched.base.errors import Conflict, NotFound
+from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.client import default
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
 from rota.sched.model.request import new_job
+from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from rota.sched.model.job import JobRef
 
@@ -117,15 +118,26 @@ def instant(value: str | datetime | None) -> datetime | None:
     return found if found is None or found.tzinfo else found.replace(tzinfo=UTC)
 
 
-def send(sent: Sent) -> None:
-    """Stores the job of a message, or leaves that to the end of the task that is running."""
-    sender = SENDER.get()
-    if sender is not None and sent.task_id == sender.task_id:
-        sender.own.append(sent)
-    elif sender is not None and sender.pending:
-        sender.later.append(sent)
+def send(*batch: Sent) -> None:
+    """Stores the jobs of messages, or leaves that to the end of the task that is running."""
+    if (sender := SENDER.get()) is None:
+        _submit_all(batch, repeated=False)
+        return
+    others = [sent for sent in batch if sent.task_id != sender.task_id]
+    if sender.pending:
+        sender.later += others
     else:
-        submit(sent, repeated=sender is not None and sender.repeats)
+        _submit_all(others, repeated=sender.repeats)
+    sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
+
+
+def _submit_all(batch: Sequence[Sent], *, repeated: bool) -> None:
+    if len(batch) > 1:
+        with suppress(Conflict, UsageError):  # alone, each finds its key, or raises its own error
+            default.submit_many([Submission(s.call, s.when, key_of(s.task_id), **s.options) for s in batch])
+            return
+    for sent in batch:
+        submit(sent, repeated=repeated)
 
 
 def submit(sent: Sent, *, repeated: bool = False) -> None:

@@ -6,16 +6,19 @@ kombu calls it in the thread of the sender, so the job joins the sender's transa
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from functools import cache
 from typing import Any, NoReturn
+from weakref import WeakSet
 
 from kombu import serialization
 from kombu.transport import virtual
-from rota.contrib.celery import sending
+from rota.contrib.celery import groups, sending
 from rota.contrib.celery.messages import in_protocol_2, name_of
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import Unreachable, UsageError
+from rota.sched.base.errors import NotFound, Unreachable, UsageError
 from rota.sched.base.version import __version__
+from rota.sched.client import default
 
 log = logging.getLogger("rota.celery")
 
@@ -35,12 +38,21 @@ _INSTEAD = {
 """What to use in place of a command of remote control."""
 _LEFT_OUT = ("delivery_info", "delivery_mode", "expiration", "stamped_headers")
 """The properties that only a broker needs."""
+_failed: WeakSet[Any] = WeakSet()
+"""The connections of kombu whose last publish has not reached the store."""
 
 
 class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
     _bound: list[Any] | None = None
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
+        try:
+            self._publish(message, exchange, routing_key)
+        except Unreachable:
+            _failed.add(self.connection.client)
+            raise
+
+    def _publish(self, message: dict[str, Any], exchange: str, routing_key: str) -> None:
         """Stores a task's job for each queue of its route, or carries out a revoke. Raises UsageError for anything else."""
         celery = sending.sending_app()
         if exchange.endswith(".pidbox"):
@@ -61,7 +73,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             kept = {name: value for name, value in properties.items() if name not in _LEFT_OUT and _is_plain(value)}
             route = {"exchange": exchange, "routing_key": routing_key, "sent": sent}
             for queue in self._queues(celery, exchange, routing_key):
-                sending.send(sending.Sent.of(celery, {**task, "properties": kept | route}, queue))
+                groups.send(sending.Sent.of(celery, {**task, "properties": kept | route}, queue))
 
     def _queues(self, celery: Any, exchange: str, key: str) -> list[str]:
         if not exchange:
@@ -104,6 +116,16 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     Channel = Channel
     driver_type = driver_name = "rota"
     connection_errors = (*virtual.Transport.connection_errors, Unreachable)
+    recoverable_connection_errors = connection_errors
+    """Without this, kombu repeats a publish only once, whatever the `retry_policy` is."""
+
+    def establish_connection(self) -> Any:
+        """After a failure, it asks the store. kombu waits for the intervals of a `retry_policy` only while it cannot connect."""
+        if self.client in _failed:
+            with suppress(NotFound):
+                default.clients_of(None).blocking.get("key:any")
+            _failed.discard(self.client)
+        return super().establish_connection()
 
     @property
     def default_connection_params(self) -> dict[str, Any]:

@@ -31,4 +31,10 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         connection_created.connect(handler_transaction.watch)
         for connection in connections.all(initialized_only=True):
             handler_transaction.watch(connection=connection)
-        default.use_framework(submitting.submit_call, submitting.asubmit_call, submitting.joins, clients.of_project)
+        default.use_framework(
+            submitting.submit_call,
+            submitting.asubmit_call,
+            submitting.joins,
+            clients.of_project,
+            submitting.submit_calls,
+        )

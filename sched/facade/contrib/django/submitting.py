@@ -19,12 +19,12 @@ from rota.sched.model.policy import given
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from typing import Unpack
 
     from rota.sched.handlers.context import Context
     from rota.sched.model.job import Call, JobRef
-    from rota.sched.model.request import Options
+    from rota.sched.model.request import Options, Submission
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
     from rota.sched.timing.schedule import When
@@ -72,6 +72,14 @@ def submit(
 def submit_call(call: Call, when: When, **options: Any) -> JobRef:
     """`call.submit()`."""
     return _store(call, when, alias_to_join(), options)
+
+
+def submit_calls(items: Sequence[Submission]) -> list[JobRef]:
+    """The same for many jobs."""
+    if (alias := alias_to_join()) is None:
+        return borrowed.client(None).submit_many(items)
+    with borrowed.driver(alias) as connection:
+        return borrowed.client(alias).submit_many(items, connection=connection)
 
 
 def alias_to_join() -> str | None:
