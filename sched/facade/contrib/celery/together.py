@@ -15,10 +15,13 @@ from typing import TYPE_CHECKING
 from rota.sched.base.errors import UsageError
 from rota.sched.client import default, plans
 from rota.sched.model.job import JobRef
-from rota.sched.store.shared_links import SHARE_SECONDS, PerProcess
+from rota.sched.store.shared_links import PerProcess
 
 if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
+
+WAIT_SECONDS = 2.0
+"""After this time, a sender goes on without its leader. It has to exceed a busy turn, or all go alone, and make the next turn longer still."""
 
 
 @dataclass(eq=False, slots=True)
@@ -51,7 +54,7 @@ def store(job: NewJob) -> bool:
         leader = line.leader = line.leader or me
     if leader is not me:
         with suppress(Empty):  # a commit may wait for a user's lock, or a signal may have ended the leader
-            me.woken.get(timeout=SHARE_SECONDS)
+            me.woken.get(timeout=WAIT_SECONDS)
     with line.lock:
         if me not in line.waiting:
             return me.stored
