@@ -9,6 +9,8 @@ With PgQueuer, Rota also runs on Postgres alone.
     drain                workers start on the full queue: from the first handler to the last completion
     end_to_end           producer and workers run together: from the first enqueue to the last completion
     insert               like end_to_end, and each job inserts a row into Postgres
+    senders              only Celery's tasks: like end_to_end, but with the same producer on Celery and on Rota: one that sends
+                         them one by one, one with 16 threads, and one that sends groups
     end_to_end_stored    only Rota and the floor: scheduler and workers start together on stored jobs, from the first claim
                          (for the floor, from the start of its processes) to the last completion
     herd                 all jobs are stored in advance for the same second: the lateness of each start, and the rate from
@@ -90,13 +92,15 @@ PEERS = [
     System("procrastinate", 0.25, 435 / FLOOR_DRAINED),
     System("pgqueuer", 5.0, 9_300 / FLOOR_DRAINED),
 ]
-MEASURES = ("enqueue", "single", "drain", "end_to_end", "insert", "herd")
+MEASURES = ("enqueue", "single", "drain", "end_to_end", "insert", "senders", "herd")
+SENDERS = ("single", "in_threads", "in_groups")
 COLUMNS = {
     "enqueue": "enqueue per_s",
     "single": "single per_s",
     "drain": "drain per_s",
     "end_to_end": "end_to_end per_s",
     "insert": "insert per_s",
+    **{f"sent_{verb}": f"sent_{verb} per_s" for verb in SENDERS},
     "stored": "end_to_end_stored per_s",
     "herd": "herd per_s",
     "p50": "herd p50_ms",
@@ -114,6 +118,7 @@ CONTESTS = (
     ("drain", "drain per_s", 1),
     ("end_to_end", "end_to_end per_s", 1),
     ("insert", "insert per_s", 1),
+    *((f"sent_{verb}", f"sent_{verb} per_s", 1) for verb in SENDERS),
     ("herd_rate", "herd per_s", 1),
     ("herd_p50", "herd p50_ms", -1),
     ("herd_p99", "herd p99_ms", -1),
@@ -293,11 +298,18 @@ class Run:
 
     def end_to_end(self, system: System) -> None:
         """Run the producer together with warm workers."""
-        jobs = self.jobs(system)
+        self._flow(system, "end_to_end", "enqueue", self.jobs(system))
+
+    def senders(self, system: System) -> None:
+        """The same with each producer of Celery's tasks."""
+        for verb in SENDERS if system.name.startswith("celery") else ():
+            self._flow(system, f"sent_{verb}", verb, self.options.singles if verb == "single" else self.jobs(system))
+
+    def _flow(self, system: System, measure: str, verb: str, jobs: int) -> None:
         with new_setup(system) as setup, warm(setup):
-            result = setup.call("enqueue", jobs)
+            result = setup.call(verb, jobs)
             last = setup.wait(WARM_UP + jobs)
-        self.record(system.name, "end_to_end", jobs, per_s=jobs / (last - result["begun"]))
+        self.record(system.name, measure, jobs, per_s=jobs / (last - result["begun"]))
 
     def insert(self, system: System) -> None:
         """Run the producer together with warm workers, whose handler inserts a row. Only a peer may insert a row twice."""
@@ -450,10 +462,12 @@ def main() -> None:
         rounds=common.Size(3, 1, 1, "number of rounds"),
         minutes=common.Size(25.0, 25.0, 25.0, "time limit: no round starts that would end later"),
         peers=common.Size(names, names, names, "peers to measure"),
+        pool=common.Size("threads", "threads", "threads", "the pool of Celery's tasks: threads or processes"),
         only=common.Size(*(",".join(MEASURES),) * 3, "measurements to run"),
     )
     options.peers = common.chosen("--peers", options.peers, names.split(","))
     options.only = common.chosen("--only", options.only, MEASURES)
+    os.environ["BENCH_POOL"] = common.chosen("--pool", options.pool, ("threads", "processes"))[0]
     peers = [peer for peer in PEERS if peer.name in options.peers]
     rivals = {"celery": CELERY_ON_ROTA, "pgqueuer": ROTA_ALONE}
     systems = [ROTA, *(rivals[name] for name in options.peers if name in rivals), *peers]

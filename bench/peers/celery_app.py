@@ -5,14 +5,16 @@ from __future__ import annotations
 import os
 from datetime import UTC, datetime
 
-from celery import Celery
+from celery import Celery, group
 from effect import insert_row
 from kombu import Exchange, Queue
 from spread import spread
 from tally import ARGS, handled
 
 THREADS = 16
-"""Threads of the producer. Each waits for its own confirms."""
+"""Threads of the producer. Each waits for its own confirms. From 4 threads on, their number makes little difference."""
+GROUP = 1000
+PROCESSES = os.environ.get("BENCH_POOL") == "processes"
 app = Celery("bench", broker=os.environ["BENCH_BROKER"])
 app.conf.update(
     broker_transport_options={"confirm_publish": True},
@@ -23,6 +25,7 @@ app.conf.update(
     worker_disable_rate_limits=True,
     worker_hijack_root_logger=False,
     broker_pool_limit=THREADS,
+    worker_pool="prefork" if PROCESSES else "threads",
     # With quorum queues, Celery needs native delayed delivery for eta, which works only with a topic exchange.
     task_queues=[
         Queue("bench", Exchange("bench", type="topic"), routing_key="bench", queue_arguments={"x-queue-type": "quorum"})
@@ -35,7 +38,7 @@ app.conf.update(
 )
 _QUIET = ("--without-gossip", "--without-mingle", "--without-heartbeat", "-l", "ERROR")
 WORKERS = [
-    ["celery", "-A", "celery_app", "worker", "-P", "threads", "-c", "2", "-n", f"{name}@%h", *_QUIET]
+    ["celery", "-A", "celery_app", "worker", "-P", app.conf.worker_pool, "-c", "2", "-n", f"{name}@%h", *_QUIET]
     for name in ("one", "two")
 ]
 
@@ -62,9 +65,18 @@ def prepare() -> None:
         app.amqp.queues["bench"](connection.channel()).declare()
 
 
-def enqueue(jobs: int, name: str) -> None:
-    """Submit jobs of a handler that are due now."""
+def in_threads(jobs: int, name: str) -> None:
+    """Submit jobs from many threads, as a web server does."""
     spread(lambda: HANDLERS[name].apply_async(kwargs=ARGS), jobs, THREADS)
+
+
+enqueue = in_threads
+
+
+def in_groups(jobs: int, name: str) -> None:
+    """Submit jobs in groups, from one thread."""
+    for first in range(0, jobs, GROUP):
+        group([HANDLERS[name].s(**ARGS) for _ in range(min(GROUP, jobs - first))]).apply_async()
 
 
 def single(jobs: int) -> None:

@@ -2,6 +2,7 @@
 
     peer.py MODULE prepare
     peer.py MODULE enqueue JOBS [HANDLER]
+    peer.py MODULE in_threads|in_groups JOBS
     peer.py MODULE single JOBS
     peer.py MODULE schedule JOBS TIME
     peer.py MODULE workers
@@ -12,6 +13,7 @@ The result is printed as one JSON object. MODULE is one of the modules in this f
     enqueue(jobs, name)   returns when all jobs are stored durably, that is, confirmed or committed; `name` is noop or insert
     single(jobs)          the same for noop, and stores each job before it submits the next
     schedule(jobs, at)    the same as enqueue, for jobs of noop that are due at one time
+    in_threads, in_groups only for Celery's tasks: other producers, with the arguments of enqueue
     WORKERS               the commands of the workers, with programs of this Python environment
     ENVIRONMENT           optional: environment variables for the workers
     SETTLED               for systems with a store: a query for the number of completed jobs and the time of the last one
@@ -36,8 +38,8 @@ def main() -> None:
         return
     if verb == "prepare":
         module.prepare()
-    elif verb == "enqueue":
-        module.enqueue(int(words[0]), words[1] if words[1:] else "noop")
+    elif verb in {"enqueue", "in_threads", "in_groups"}:
+        getattr(module, verb)(int(words[0]), words[1] if words[1:] else "noop")
     elif verb == "single":
         module.single(int(words[0]))
     elif verb == "schedule":
