@@ -8,7 +8,6 @@ number of seconds to wait, or a `Nap`. The client carries out the step and sends
 from __future__ import annotations
 
 from collections.abc import Generator
-from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import NotMigrated, RotaError, Unreachable
@@ -19,7 +18,6 @@ from rota.sched.store.transaction import Transaction, Work
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rota.sched.base.errors import Refused
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.store.protocol import Store
 
@@ -96,19 +94,6 @@ def submitting(store: Store, jobs: Sequence[NewJob], connection: object | None =
     elif batches:
         refs = yield connection, all_or_none(*(submit_jobs(store, batch, own_transaction=False) for batch in batches))
     return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
-
-
-def submitting_each(store: Store, jobs: Sequence[NewJob]) -> Plan[list[JobRef | Refused]]:
-    """Stores jobs with keys that have nothing to do with each other. The refusal of one does not affect the others."""
-    submit = getattr(store, "submit_each", None) or partial(submit_jobs, store)
-
-    def attempt(batch: Sequence[NewJob], repeated: bool) -> Transaction[list[JobRef | Refused]]:  # noqa: FBT001 - as `surely` calls it
-        return submit(batch, repeated=repeated)
-
-    answers: list[JobRef | Refused] = []
-    for batch in in_batches(jobs):
-        answers += yield from surely(partial(attempt, batch), _how_to_repeat(batch))
-    return answers
 
 
 def _how_to_repeat(jobs: Sequence[NewJob]) -> str:

@@ -168,6 +168,8 @@ def test_routes_and_exchanges_choose_the_queue(celery, start):
     assert adopt(celery).handlers["shop-add"].queue == "sums"
     with pytest.raises(UsageError, match="no queue is bound to exchange 'topics' with the key 'sms'"):
         celery.note.apply_async(exchange=topics, routing_key="sms")
+    with pytest.raises(UsageError, match="no queue is bound to exchange 'typo' with the key 'sms'"):
+        celery.note.apply_async(exchange="typo", routing_key="sms")
     with pytest.raises(UsageError, match="is a broadcast"):
         celery.note.apply_async(queue="all")
 
@@ -187,7 +189,7 @@ def test_a_delay_can_last_for_months(celery, start):
 
 
 def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(celery, start, monkeypatch):
-    box, submit, failures = start(), together.plans.submitting_each, [Unreachable("the answer is lost")]
+    box, submit, failures = start(), together.plans.submitting, [Unreachable("the answer is lost")]
 
     def lose_answer(*args):
         ref = yield from submit(*args)
@@ -195,7 +197,7 @@ def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(cele
             raise failures.pop()
         return ref
 
-    monkeypatch.setattr(together.plans, "submitting_each", lose_answer)
+    monkeypatch.setattr(together.plans, "submitting", lose_answer)
     for runs in (3, 1):
         for _ in range(runs):
             celery.note.apply_async(task_id="same")
@@ -670,10 +672,10 @@ def test_the_concurrency_is_that_of_celery(celery, given, expected):
 
 
 def test_threads_share_commits_and_one_taken_id_hinders_no_other_task(celery, start, monkeypatch):
-    box, sizes, real = start(), [], together.plans.submitting_each
+    box, sizes, real = start(), [], together.plans.submitting
     line = together._lines.get()
     monkeypatch.setattr(together, "WAIT_SECONDS", BOUND)
-    monkeypatch.setattr(together, "plans", mock.Mock(submitting_each=lambda *a: sizes.append(len(a[1])) or real(*a)))
+    monkeypatch.setattr(together, "plans", mock.Mock(submitting=lambda *a: sizes.append(len(a[1])) or real(*a)))
     monkeypatch.setattr("rota.contrib.celery.sending._get_active_apps", lambda: [celery])
     for ids in ("abc", "cde"):
         line.leader, line.served = object(), 3

@@ -80,7 +80,6 @@ class PostgresStore(Base):
 
     dialect = "postgresql"
 
-    submit_each = submit.submit_each
     submit = submit.submit
 
     with_edges = staticmethod(needs.with_edges)

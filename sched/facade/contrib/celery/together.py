@@ -12,9 +12,8 @@ from dataclasses import dataclass, field
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
-from rota.sched.base.errors import UsageError
+from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.client import default, plans
-from rota.sched.model.job import JobRef
 from rota.sched.store.shared_links import PerProcess
 
 if TYPE_CHECKING:
@@ -63,10 +62,10 @@ def store(job: NewJob) -> bool:
         others, line.waiting, line.leader = line.waiting[:half], line.waiting[half:], me
     try:
         client = default.clients_of(None).blocking
-        with suppress(UsageError):  # it may be about the job of another thread
-            answers = client._do(plans.submitting_each(client.store, [each.job for each in (me, *others)]))  # noqa: SLF001 - each job has its thread's trace
-            for each, answer in zip((me, *others), answers, strict=True):
-                each.stored = isinstance(answer, JobRef)
+        with suppress(Conflict, UsageError):  # it may be about the job of another thread
+            client._do(plans.submitting(client.store, [each.job for each in (me, *others)]))  # noqa: SLF001 - each job has its thread's trace
+            for each in (me, *others):
+                each.stored = True
     finally:
         with line.lock:
             if line.leader is me:

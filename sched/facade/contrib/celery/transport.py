@@ -87,7 +87,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             raise UsageError(
                 f"exchange {exchange!r} is a broadcast, but Rota runs each job on one worker: route the task to a queue"
             )
-        if not (queues := sorted(kind.lookup(self.get_table(exchange), exchange, key, None))):
+        table = self.get_table(exchange) if exchange in self.state.exchanges else []
+        if not (queues := sorted(kind.lookup(table, exchange, key, None))):
             raise UsageError(f"no queue is bound to exchange {exchange!r} with the key {key!r}: add one to task_queues")
         return queues
 

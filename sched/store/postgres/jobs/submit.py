@@ -8,7 +8,6 @@ arguments. These have a shorter statement, which takes their common values once.
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from datetime import datetime
 from functools import cache, partial
 from operator import attrgetter
@@ -206,11 +205,6 @@ def submit(
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
     steps = partial(_submit, store, jobs, repeated=repeated, always_wake=not own_transaction)
     return Transaction("submit", steps, pinned=True, single=single)
-
-
-def submit_each(store: Base, jobs: Sequence[NewJob], *, repeated: bool) -> Transaction[list[JobRef | Refused]]:
-    """As `submit`, for jobs without `on_conflict` and `needs` that need not commit together. That saves two round trips."""
-    return replace(submit(store, jobs, repeated=repeated), single=not repeated)
 
 
 def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake: bool) -> Steps[list[JobRef | Refused]]:
