@@ -1,4 +1,4 @@
-"""What the broker in the store does beyond the conformance suite: leases, notifications, marks and outages."""
+"""Tests the leases, notifications, marks and outages of the broker in the store, which the conformance suite does not cover."""
 
 import asyncio
 import json
@@ -13,8 +13,11 @@ from rota.sched.broker import open_broker, parked
 from rota.sched.broker.conformance import MAIL, Pair, bodies
 from rota.sched.broker.messages import Depth, Outgoing, Publish
 from rota.sched.broker.postgres import consumer, marks, statements
-from rota.sched.broker.topology import JOBS, delay_route
+from rota.sched.broker.topology import EVENTS, JOBS, delay_route
 from rota.sched.member.settings import Settings
+from rota.sched.store import open_store
+from rota.sched.store.postgres.upkeep.clock_changes import follow_clock
+from rota.sched.store.values import ALWAYS_ON
 
 from tests import trust
 from tests.waiting import BOUND, until_async
@@ -302,3 +305,27 @@ def test_a_wrong_choice_is_an_error_that_names_the_right_ones(wrong, words):
     with pytest.raises(UsageError, match=words) as raised:
         wrong()
     assert "secret" not in str(raised.value)
+
+
+async def test_a_message_from_before_the_clock_was_set_back_does_not_wait_for_its_old_time(broker, db, store_url):
+    async with Pair(broker) as pair:
+        db.execute(ADD, ["-1 day", 1])
+        got = await pair.collect()
+        await pair.send("after")
+        await until_async(lambda: got)
+        link = open_store(store_url).async_link("test")
+        await follow_clock(link, 86400)
+        await link.close()
+        await until_async(lambda: len(got) == 2)
+    assert bodies(got) == ["after", "1"]
+
+
+async def test_an_event_that_someone_has_turned_on_is_dropped_with_one_warning(broker, db, caplog):
+    asked = f"run.{uuid.uuid4().hex}"
+    async with Pair(broker) as pair:
+        for kind in (*ALWAYS_ON, asked, asked):
+            event = Outgoing(EVENTS, kind, b"{}", kind, type=kind, mandatory=False)
+            assert await pair.publisher.send(event) is Publish.CONFIRMED
+    (warning,) = [text for text in caplog.messages if text.startswith("events need RabbitMQ")]
+    assert warning.endswith(asked)
+    assert not db.execute("select from rota.broker_message").rowcount

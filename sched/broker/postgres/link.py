@@ -1,4 +1,4 @@
-"""What the publisher and the consumer of the broker in the store share: one connection, which starts again after any error."""
+"""Gives the publisher or the consumer of the broker in the store its connection, which starts again after any error."""
 
 from __future__ import annotations
 
