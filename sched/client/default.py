@@ -22,11 +22,10 @@ from rota.sched.store import open_store
 from rota.sched.store.shared_links import ThreadedLink
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Iterator
 
     from rota.sched.handlers.context import Context
     from rota.sched.model.job import Call, JobRef, Origin
-    from rota.sched.model.submission import Submission
     from rota.sched.timing.schedule import When
 
 log = logging.getLogger(__name__)
@@ -50,7 +49,7 @@ class _Framework(NamedTuple):
     asubmit: Callable[..., Awaitable[JobRef]]
     joins: Callable[[Context], bool]
     clients: Callable[[], Clients]
-    submit_many: Callable[[Sequence[Submission]], list[JobRef]]
+    depth: Callable[[], int]
 
 
 @dataclass
@@ -83,19 +82,15 @@ def use_framework(
     asubmit: Callable[..., Awaitable[JobRef]],
     joins: Callable[[Context], bool],
     clients: Callable[[], Clients],
-    submit_many: Callable[[Sequence[Submission]], list[JobRef]] | None = None,
+    depth: Callable[[], int] = lambda: 0,
 ) -> None:
-    """Lets a framework submit in its own transactions. The first two functions take a call, a time and the options.
+    """Lets a framework submit in its own transactions. Both functions take a call, a time and the options.
 
     joins: whether a run has a transaction of the framework open, which then takes the job in place of the run.
-    clients: returns the default clients of apps that name no store.
-    submit_many: stores several jobs faster than `submit` would.
+    clients: returns the default clients of apps that name no store. They join an open transaction, too.
+    depth: is 0 outside of transactions, and grows with each one that the caller is in.
     """
-
-    def one_by_one(items: Sequence[Submission]) -> list[JobRef]:
-        return [submit(item.call, item.when, **item.options) for item in items]
-
-    _process.framework = _Framework(submit, asubmit, joins, clients, submit_many or one_by_one)
+    _process.framework = _Framework(submit, asubmit, joins, clients, depth)
 
 
 def sandbox_of(app: Origin | None) -> Client | None:
@@ -141,15 +136,15 @@ async def asubmit(call: Call, when: When, connection: object | None, options: An
     return await clients_of(call.app).awaited.submit(call, when, connection=connection, **options)
 
 
-def submit_many(items: Sequence[Submission]) -> list[JobRef]:
-    """Submits jobs of one app in batches, the way that each of them would go alone."""
-    call = items[0].call
-    return (_way(call, None) or clients_of(call.app).blocking).submit_many(items)
+def run_or_client(call: Call) -> Context | Client:
+    """What takes a call that must not depend on the framework's connection, unless that has a transaction open."""
+    way = _way(call, None)
+    return clients_of(call.app).blocking if way is None or isinstance(way, _Framework) else way
 
 
-def is_direct(call: Call) -> bool:
-    """Whether the default client takes a call, and no run or framework."""
-    return _way(call, None) is None
+def depth() -> int:
+    """How deep the caller is in the framework's transactions."""
+    return _process.framework.depth() if _process.framework else 0
 
 
 def _way(call: Call, connection: object | None) -> Context | _Framework | None:

@@ -311,11 +311,12 @@ def test_a_task_of_celery_is_sent_with_the_transaction(store_url, broker_url, tm
     assert till.entries() == ["started", "view kept kept"]
 
 
-def test_a_group_of_celery_is_sent_with_the_transaction(empty):
+def test_celery_sends_with_the_transaction_that_is_open_and_else_needs_no_connection_of_django(empty):
     empty.manage("migrate")
-    empty.manage("shell", "-c", "import rota.contrib.celery, django_till.celery as c; c.send_group('view')")
+    code = "c.send_group('view'); c.send_group_with_a_receiver(); c.send_without_the_orm()"
+    empty.manage("shell", "-c", f"import rota.contrib.celery, django_till.celery as c; {code}")
     jobs = empty.sql(f"select cast(args as text) from {'rota.' if empty.url else 'rota_'}job")
-    assert [json.loads(args)["text"] for args in jobs] == ["view kept"] * 4
+    assert sorted(json.loads(args)["text"] for args in jobs) == ["kept"] * 6 + ["view kept"] * 4
 
 
 def test_rota_dev_with_a_celery_app_opens_no_store_beside_that_of_django(store_url, tmp_path):

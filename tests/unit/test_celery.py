@@ -244,17 +244,17 @@ def test_a_job_leaves_out_the_usual_headers_but_its_task_has_them(celery, start,
 @pytest.fixture
 def batches(monkeypatch):
     """The sizes of the batches that groups try to store. Each of its `failures` is raised after one of them."""
-    found, real = mock.Mock(sizes=[], failures=[]), groups.sending.default.submit_many
+    found, real = mock.Mock(sizes=[], failures=[]), groups.sending.submit
 
-    def submit_many(items):
-        found.sizes.append(len(items))
-        refs = real(items)
+    def submit(batch, **options):
+        if len(batch) > 1:
+            found.sizes.append(len(batch))
+        real(batch, **options)
         if found.failures:
             raise found.failures.pop()
-        return refs
 
     monkeypatch.setattr(groups, "BATCH_SECONDS", BOUND)
-    monkeypatch.setattr(groups.sending.default, "submit_many", submit_many)
+    monkeypatch.setattr(groups.sending, "submit", submit)
     return found
 
 
@@ -307,8 +307,9 @@ def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, sta
     group(notes(celery, 1, 2, 3)).apply_async(retry_policy={"max_retries": 5, "interval_step": 0})
     box.run_due()
     assert (batches.sizes, noted(celery)) == ([3] * 6, [1, 2, 3])
-    batches.failures.append(Unreachable("the store is away"))
-    with pytest.raises(OperationalError, match="the store is away"):
+    advice = together.plans._how_to_repeat([mock.Mock(key="k", on_conflict="refuse")])
+    batches.failures.append(Unreachable(f"the store is away: {advice}"))
+    with pytest.raises(OperationalError, match=r"the store is away: look for the task .* may run twice"):
         group(notes(celery, 4, 5, 6)).apply_async(retry=False)
     assert len(batches.sizes) == 7
 
@@ -617,6 +618,26 @@ def test_a_write_commits_before_the_result_and_with_the_next_step(celery, start)
         assert connection.execute(text("select id from charge")).all() == [(1,)]
     assert [each.state for each in results] == ["SUCCESS", "FAILURE", "FAILURE"]
     assert [args for args, _ in celery.calls] == [(1,), ("errback",), ("errback",)]
+
+
+@pytest.mark.parametrize("end", ["return", "ignore"])
+def test_a_write_commits_with_any_number_of_tasks_or_with_none(celery, start, monkeypatch, end):
+    @celery.task(shared=False)
+    def charge(order):
+        rota.current_run().write("insert into charge values (1)")
+        group([celery.note.s(order).set(task_id=f"{order}-{n // 2}") for n in range(6)])()
+        if end == "ignore":
+            raise Ignore
+
+    monkeypatch.setattr("rota.workers.attempts.handover.MOST_WRITES", 3)
+    box = start()
+    with box.transaction() as connection:
+        connection.execute(text("create table charge (id int primary key)"))
+    celery.control.revoke("first-2")
+    for order, outcome in (("first", "succeeded"), ("second", "dead")):
+        charge.delay(order)
+        assert outcomes(box.advance("1m"))[0] == outcome
+    assert noted(celery) == ["first"] * 4
 
 
 @pytest.mark.parametrize("serializer", ["json", "pickle"])

@@ -25,7 +25,7 @@ from rota.sched.model.job import Call
 from rota.sched.timing.schedule import after
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 log = logging.getLogger("rota.celery")
 
@@ -36,9 +36,10 @@ _OF_REQUEST = ("id", "task", "group", "group_index", "chord", "parent_id", "root
 """What a backend needs of a request to store a result and to count it for a chord."""
 
 
-def follow(ctx: Any, sent: sending.Sent) -> None:
-    """Stores the job of a message with the run's commit."""
-    ctx.follow(sent.call, sent.when, key=sending.key_of(sent.task_id), on_conflict="keep", **sent.options)
+def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:
+    """Commits a run's writes together with the jobs of messages, or nothing. Unlike `ctx.follow`, this has no limit."""
+    with ctx.transaction():
+        sending.submit(batch)
 
 
 def commit_before_result(backend: Any) -> None:
@@ -51,12 +52,10 @@ def commit_before_result(backend: Any) -> None:
     def committing(task_id: str, result: Any, request: Any = None, store_result: bool = True, **more: Any) -> None:  # noqa: FBT001, FBT002 - as in Celery
         sender, key = sending.SENDER.get(), None
         if sender is not None and sender.task_id == task_id and sender.pending:
+            later, sender.later = sender.later, []  # they include the next steps, which a failed commit must not start
             if store_result and request and backend.app.conf.result_backend:
                 key = _follow_with_result(sender, backend, result, request)
-            while sender.later:
-                follow(sender.ctx, sender.later.pop(0))
-            with sender.ctx.transaction():
-                pass
+            commit(sender.ctx, later)
         mark_as_done(task_id, result, request, store_result, **more)
         if key is not None:
             with suppress(RotaError):  # the job will find the result

@@ -26,6 +26,8 @@ class _Batch:
     def __init__(self) -> None:
         self.messages: list[sending.Sent] = []
         self.until = time.monotonic() + BATCH_SECONDS
+        self.transaction = sending.transaction()
+        """A signal's receiver or a task's own `apply_async` may open another, which has to get only its own messages."""
 
     def until_last(self, tasks: Iterable[Any]) -> Iterator[Any]:
         """Celery reads one task ahead. So the last publish stores the batch, and Celery's `retry_policy` holds for it."""
@@ -50,7 +52,7 @@ _BATCH: ContextVar[_Batch | None] = ContextVar("group", default=None)
 
 def send(sent: sending.Sent) -> None:
     """Sends a message, or keeps it for the batch of the group that is being sent."""
-    if (batch := _BATCH.get()) is None:
+    if (batch := _BATCH.get()) is None or batch.transaction != sending.transaction():
         sending.send(sent)
     elif time.monotonic() < batch.until:
         batch.messages.append(sent)

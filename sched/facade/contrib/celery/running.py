@@ -88,8 +88,8 @@ class Runner:
         if state not in {states.SUCCESS, states.IGNORED} and sender.pending:
             ctx._attempt.pending = NOTHING  # noqa: SLF001 - its writes are void, but Celery sends what a failed task has sent
         again = self._same_run(sender, arguments, request) if state == states.RETRY else None
-        for sent in [*sender.later, *(each for each in sender.own if each is not again)]:
-            commits.follow(ctx, sent) if sender.pending else sending.submit(sent)
+        if unsent := [*sender.later, *(each for each in sender.own if each is not again)]:
+            commits.commit(ctx, unsent) if sender.pending else sending.submit(unsent)
         if again is not None:
             raise _again(task, again) from value.exc if isinstance(value.exc, BaseException) else None
         if state == states.SUCCESS:

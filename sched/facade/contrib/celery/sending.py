@@ -13,7 +13,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 from celery._state import _get_active_apps, get_current_app
@@ -21,6 +21,8 @@ from rota.contrib.celery import messages, together
 from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.client import default
+from rota.sched.client.client import Client
+from rota.sched.handlers.context import current_run
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
 from rota.sched.model.request import new_job
@@ -121,43 +123,54 @@ def instant(value: str | datetime | None) -> datetime | None:
 def send(*batch: Sent) -> None:
     """Stores the jobs of messages, or leaves that to the end of the task that is running."""
     if (sender := SENDER.get()) is None:
-        _submit_all(batch, repeated=False)
+        submit(batch)
         return
     others = [sent for sent in batch if sent.task_id != sender.task_id]
     if sender.pending:
         sender.later += others
     else:
-        _submit_all(others, repeated=sender.repeats)
+        submit(others, repeated=sender.repeats)
     sender.own += [sent for sent in batch if sent.task_id == sender.task_id]
 
 
-def _submit_all(batch: Sequence[Sent], *, repeated: bool) -> None:
-    if len(batch) > 1:
-        with suppress(Conflict, UsageError):  # alone, each finds its key, or raises its own error
-            default.submit_many([Submission(s.call, s.when, key_of(s.task_id), **s.options) for s in batch])
-            return
-    for sent in batch:
-        submit(sent, repeated=repeated)
+def transaction() -> tuple[object, ...]:
+    """Stands for the transaction that a message would join now."""
+    return default.depth(), _block()
 
 
-def submit(sent: Sent, *, repeated: bool = False) -> None:
-    """Stores a job. A publish that kombu repeats has the same request, so it stores no second one.
+def _block() -> Any:
+    """The `ctx.transaction()` that is open."""
+    run: Any = current_run()
+    return run and run._attempt.block  # noqa: SLF001 - no part of the public interface
+
+
+def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:
+    """Stores jobs. A publish that kombu repeats has the same request, so it stores no second one.
 
     repeated: the sender runs for a second time. A taken id is then that of a step of a chain or chord, which it has sent before.
     """
-    options = {"key": key_of(sent.task_id), **sent.options}
-    if default.is_direct(sent.call) and together.store(new_job(sent.call, sent.when, **options)):
+    if len(batch) > 1:
+        items = [Submission(sent.call, sent.when, key_of(sent.task_id), **sent.options) for sent in batch]
+        with suppress(Conflict, UsageError):  # alone, each finds its key, or raises its own error
+            default.run_or_client(items[0].call).submit_many(items)
+            return
+    for sent in batch:
+        _submit_alone(sent, repeated=repeated)
+
+
+def _submit_alone(sent: Sent, *, repeated: bool) -> None:
+    way, first = default.run_or_client(sent.call), key_of(sent.task_id)
+    direct = isinstance(way, Client) and not default.depth()
+    if direct and together.store(new_job(sent.call, sent.when, key=first, **sent.options)):
         return
+    store = partial(way.submit, sent.call, sent.when, **sent.options)
     with suppress(Conflict):
-        sent.call.submit(sent.when, **options)
+        store(key=first)
         return
     if _is_revoked(sent.task_id):
         report_revoked(sent.call.args, "revoked")
-    elif not repeated:
-        for key in keys_of(sent.task_id):
-            if not sent.call.submit(sent.when, key=key, on_conflict="keep", **sent.options).duplicate:
-                return
-        sent.call.submit(sent.when, **sent.options)
+    elif not repeated and all(store(key=key, on_conflict="keep").duplicate for key in keys_of(sent.task_id)):
+        store()
 
 
 def key_of(task_id: str) -> str:
@@ -170,8 +183,9 @@ def keys_of(task_id: str) -> Iterator[str]:
 
 def _is_revoked(task_id: str) -> bool:
     """Whether a revoke has taken the key before the task was sent."""
+    client = default.clients_of(None).blocking
     try:
-        view = default.clients_of(None).blocking.get(f"key:{key_of(task_id)}")
+        view = (_block() or client).run(client.store.show(f"key:{key_of(task_id)}"))
     except NotFound:  # the caller's transaction has stored it
         return False
     return any(row and row["handler"] == REVOKED for row in (view.job, *view.runs, *view.history))
@@ -216,4 +230,4 @@ def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
 def report_revoked(arguments: Mapping[str, Any], reason: str, key: str | None = None) -> JobRef:
     """Lets a worker mark a task as revoked. Only a worker has the task's signals, and is sure to have the result backend."""
     call = Call(REVOKED, {"arguments": arguments, "reason": reason}, name_of(sending_app().conf.task_default_queue))
-    return call.submit(key=key, meta=messages.checksum(arguments))
+    return default.run_or_client(call).submit(call, key=key, meta=messages.checksum(arguments))

@@ -6,6 +6,7 @@ kombu calls it in the thread of the sender, so the job joins the sender's transa
 from __future__ import annotations
 
 import logging
+import re
 from contextlib import suppress
 from functools import cache
 from typing import Any, NoReturn
@@ -38,6 +39,10 @@ _INSTEAD = {
 """What to use in place of a command of remote control."""
 _LEFT_OUT = ("delivery_info", "delivery_mode", "expiration", "stamped_headers")
 """The properties that only a broker needs."""
+_SAME_KEY = re.compile("submit it again with the same key.*")
+_LOOK_FIRST = (
+    "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
+)
 _failed: WeakSet[Any] = WeakSet()
 """The connections of kombu whose last publish has not reached the store."""
 
@@ -48,8 +53,9 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         try:
             self._publish(message, exchange, routing_key)
-        except Unreachable:
+        except Unreachable as error:
             _failed.add(self.connection.client)
+            error.args = (_SAME_KEY.sub(_LOOK_FIRST, str(error)),)
             raise
 
     def _publish(self, message: dict[str, Any], exchange: str, routing_key: str) -> None:

@@ -32,9 +32,5 @@ class RotaConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         for connection in connections.all(initialized_only=True):
             handler_transaction.watch(connection=connection)
         default.use_framework(
-            submitting.submit_call,
-            submitting.asubmit_call,
-            submitting.joins,
-            clients.of_project,
-            submitting.submit_calls,
+            submitting.submit_call, submitting.asubmit_call, submitting.joins, clients.of_project, submitting.depth
         )

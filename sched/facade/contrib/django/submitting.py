@@ -19,12 +19,12 @@ from rota.sched.model.policy import given
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping
     from typing import Unpack
 
     from rota.sched.handlers.context import Context
     from rota.sched.model.job import Call, JobRef
-    from rota.sched.model.request import Options, Submission
+    from rota.sched.model.request import Options
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
     from rota.sched.timing.schedule import When
@@ -74,14 +74,6 @@ def submit_call(call: Call, when: When, **options: Any) -> JobRef:
     return _store(call, when, alias_to_join(), options)
 
 
-def submit_calls(items: Sequence[Submission]) -> list[JobRef]:
-    """The same for many jobs."""
-    if (alias := alias_to_join()) is None:
-        return borrowed.client(None).submit_many(items)
-    with borrowed.driver(alias) as connection:
-        return borrowed.client(alias).submit_many(items, connection=connection)
-
-
 def alias_to_join() -> str | None:
     """The database that is Rota's store. Raises UsageError if a job would outlive the rollback of the transaction around it."""
     alias, open_ = config.store_alias(), _open_transactions()
@@ -109,6 +101,13 @@ def joins(ctx: Context) -> bool:
     """
     plain = open_transaction(ctx) is None and bool(_open_transactions()) and not in_sandbox(ctx)
     return plain and not ctx._attempt.lost  # type: ignore[attr-defined]  # noqa: SLF001
+
+
+def depth() -> int:
+    """Is 0 outside of transactions, and grows with each `atomic` block. Those of a TestCase count."""
+    manual = not all(each["AUTOCOMMIT"] for each in connections.settings.values())
+    used = connections.all(initialized_only=True)
+    return manual + sum(len(each.atomic_blocks) + borrowed.in_transaction(each) for each in used)
 
 
 @contextmanager
