@@ -6,6 +6,7 @@ import os
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from contextvars import copy_context
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from unittest import mock
@@ -316,10 +317,13 @@ def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, sta
 
 @pytest.mark.parametrize(("value", "error"), [(object(), EncodeError), ("x" * 2**20, UsageError)], ids=["odd", "large"])
 def test_a_group_sends_the_tasks_before_a_faulty_one(celery, start, batches, value, error):
+    copies = []
+    celery.conf.task_routes = [lambda *_, **__: copies.append(copy_context())]
     box = start()
+    copies.clear()
     with pytest.raises(error):
         group(notes(celery, 1, 2, value, 3, 4))()
-    celery.note.delay(5)
+    copies[0].run(celery.note.delay, 5)
     box.run_due()
     assert noted(celery) == [1, 2, 5]
 

@@ -74,6 +74,7 @@ def _in_batches(self: Any, tasks: Iterable[Any], *args: Any, **options: Any) -> 
         raise
     finally:
         _BATCH.reset(token)
+        batch.until = 0  # a receiver may have copied the context variables
         batch.store()  # as on Celery, the tasks before a faulty one are sent
 
 
