@@ -137,13 +137,13 @@ async def asubmit(call: Call, when: When, connection: object | None, options: An
 
 
 def run_or_client(call: Call) -> Context | Client:
-    """What takes a call that must not depend on the framework's connection, unless that has a transaction open."""
+    """Returns the run or the client that takes a call. The client uses the framework's connection only within a transaction."""
     way = _way(call, None)
     return clients_of(call.app).blocking if way is None or isinstance(way, _Framework) else way
 
 
 def depth() -> int:
-    """How deep the caller is in the framework's transactions."""
+    """Returns 0 outside the framework's transactions, and more for each one that the caller is in."""
     return _process.framework.depth() if _process.framework else 0
 
 

@@ -124,7 +124,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     driver_type = driver_name = "rota"
     connection_errors = (*virtual.Transport.connection_errors, Unreachable)
     recoverable_connection_errors = connection_errors
-    """Without this, kombu repeats a publish only once, whatever the `retry_policy` is."""
+    """Without this, kombu repeats a publish only once, and ignores the `max_retries` of a `retry_policy`."""
 
     def establish_connection(self) -> Any:
         """After a failure, it asks the store. kombu waits for the intervals of a `retry_policy` only while it cannot connect."""
