@@ -29,6 +29,7 @@ import psycopg
 import pytest
 import typer
 from hypothesis import HealthCheck, Phase, settings
+from rota.sched import watchdog
 from servers import Missing, NotReady, PgBouncer, Postgres, RabbitMQ, Services, process
 from servers.databases import Connection, create_database, drop_database
 from servers.management import Management
@@ -115,6 +116,13 @@ def _one_command_line() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("typer.testing._get_command", cache(typer.main.get_command))
         yield
+
+
+@pytest.fixture(autouse=True)
+def _own_problems() -> Iterator[None]:
+    """A process remembers a silent or refused connection for some seconds. Members in the next test must not report it."""
+    yield
+    watchdog.forget_problems()
 
 
 @pytest.fixture

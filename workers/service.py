@@ -3,8 +3,9 @@
 It joins as a member, runs handlers, drains and leaves. If it is declared dead, it joins again under a new id. If its parent has
 replaced it, it retires: it takes no more runs, and leaves after the last one has ended.
 
-It has one asyncio loop, a heartbeat thread, and threads for handlers. Three connections to the store serve begins, ends and
-heartbeats, and handlers use additional ones. `pipeline.py` describes how a run passes through the worker.
+It has one asyncio loop, a heartbeat thread, and threads for handlers. Heartbeats have their own connection to the store, begins
+and ends share one unless they are busy (`member_links.py`), and handlers use additional ones.
+`pipeline.py` describes how a run passes through the worker.
 """
 
 from __future__ import annotations
@@ -15,7 +16,6 @@ import logging
 import math
 import multiprocessing as mp
 import sys
-import threading
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -31,6 +31,7 @@ from rota.sched.member import broker_care, monitor
 from rota.sched.member.heartbeat import join
 from rota.sched.member.lifecycle import (
     enable_own_loggers,
+    end_after,
     end_at_once,
     every,
     rejoining,
@@ -42,6 +43,7 @@ from rota.sched.member.lifecycle import (
 from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.store import open_store
+from rota.sched.store.member_links import MemberLinks
 from rota.sched.store.optional import OnDead, lacks
 from rota.sched.store.values import OtherBroker
 from rota.workers.commits.connection_pools import Pools
@@ -70,9 +72,6 @@ if TYPE_CHECKING:
     from rota.workers.processes.worker_processes import ParentLink
 
 log = logging.getLogger(__name__)
-
-EXIT_SECONDS = 4.0
-"""A worker that has been stopped ends this long after its drain timeout, whatever is still running."""
 
 
 def run_worker(
@@ -107,25 +106,17 @@ def run_worker(
 
 async def _until_signal(worker: Worker, drain_timeout: float) -> int:
     # The parent of several workers passes on a SIGTERM that they may have received themselves, and kills them if they are late.
-    stop = stop_on_signals(math.inf) if mp.parent_process() else stop_on_signals()
-    timer = threading.Timer(drain_timeout + EXIT_SECONDS, lambda: _end_late(worker.code))
-    timer.daemon = True
+    stop = stop_on_signals(math.inf if mp.parent_process() else 1.0, drain=drain_timeout, code=lambda: worker.code)
 
-    async def start_timer() -> None:
-        await stop.wait()
-        timer.start()
+    async def limit_own_stop() -> None:
+        await stop.wait()  # the worker also stops by itself
+        end_after(drain_timeout, lambda: worker.code)
 
-    starting = asyncio.create_task(start_timer())
+    limiting = asyncio.create_task(limit_own_stop())
     try:
         return await worker.run(stop)
     finally:
-        starting.cancel()
-
-
-def _end_late(code: int) -> None:
-    """Python waits for the app's own threads and pools at its exit, however long they hang."""
-    log.warning("the worker exits without waiting any longer for the threads and hooks of its app")
-    end_at_once(code)
+        limiting.cancel()
 
 
 def refuse_green_threads() -> None:
@@ -185,13 +176,15 @@ class Worker:
             raise UsageError(
                 f"app {app.name} has an on_dead, which this store would never call: leave it out, or use another store"
             )
-        self._begin_link = self._store.async_link("worker begin")
-        self._end_link = self._store.async_link("worker finish")
+        self._links = links = MemberLinks(self._store, "worker")
+        self._begin_link, self._end_link = links.link("worker begin"), links.link("worker finish")
         self._pools = Pools(self._store, settings.concurrency)
         self._stats = Stats()
         self._metrics = self._open_metrics() if settings.metrics else None
         self._isolated = Isolated(settings, prepare, self._metrics)
-        broker = open_broker(settings.broker, settings.namespace, store=settings.store, lease=settings.lease)
+        broker = open_broker(
+            settings.broker, settings.namespace, store=settings.store, lease=settings.lease, links=links
+        )
         self._broker = name_of(broker)
         self._publisher = broker.publisher("rota worker publish")
         self._consumer = broker.consumer("rota worker consume", self._broker_up)
@@ -233,7 +226,8 @@ class Worker:
             await enter(stack, self._app.worker_hooks)
             enable_own_loggers()
             try:
-                await self._run(stop)
+                async with self._links.tended():
+                    await self._run(stop)
             finally:
                 await self._isolated.close()
         return self.code
@@ -254,13 +248,12 @@ class Worker:
 
     async def _run(self, stop: asyncio.Event) -> None:
         identity = await self._begin_link.run(self._store.identity())  # fails at once if the store is not usable
-        # This also opens the link for ends, before handlers can take all connections that the server or a pooler has left.
         await self.announce(self._end_link)
         await self._publisher.start(store=identity)
         await self._consumer.subscribe(CONTROL, lambda _: self._cancel_requested.set())
         await self._consumer.start(store=identity)
         await rejoining(lambda: self._try_membership(stop), stop, self._settings.lease)
-        for each in (self._consumer, self._publisher, self._begin_link, self._end_link):
+        for each in (self._consumer, self._publisher):
             await each.close()
         if not self.abandoned:
             await self._pools.close()
@@ -491,6 +484,7 @@ class Worker:
         )
         self._stats.set("running", len(pipeline.running))
         self._stats.set("run_s", self._stats.run_seconds.copy())
+        self._stats.set("connections", self._links.most + self._pools.most)
         self._stats.set("held", self._consumer.held)
         if self._weights:
             self._stats.set("weights", self._weights)

@@ -171,7 +171,7 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
         link = store.async_link("dev")
         if settings.broker.startswith("local:"):
             await recover(store, link, settings.lease)
-        stop, worker = stop_on_signals(), Worker(settings, app, prepare)
+        stop, worker = stop_on_signals(drain=settings.drain_timeout), Worker(settings, app, prepare)
         await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
         await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store)
         place = _open_console(settings)

@@ -44,7 +44,7 @@ async def _serve(settings: Settings) -> None:
         server.Access.of(settings, place.getsockname()[0])  # refuses to be open to everybody
         address = address_of(place) + f"{settings.web_prefix}/".removeprefix("/")
         output.report({"url": address}, f"The console is at {address}. Ctrl+C stops it.")
-        await server.serve(settings, place, stop_on_signals())
+        await server.serve(settings, place, stop_on_signals(drain=server.DRAIN_SECONDS))
 
 
 def load_server() -> Any:

@@ -62,6 +62,8 @@ FORECAST = 60.0
 """Users share a forecast of this age, in seconds. The load changes little within this time."""
 PATIENCE = 10.0
 """The longest wait for the store, in seconds."""
+IDLE_SECONDS = 30.0
+"""A connection closes after this time without a request."""
 
 
 class Desk:
@@ -70,13 +72,24 @@ class Desk:
     def __init__(self, store: Store) -> None:
         self._clients = [Reader(store, "web", PATIENCE) for _ in range(CONNECTIONS)]
         self._next = cycle(self._clients)
+        self._used_at = 0.0
+        self._closing: asyncio.Task[None] | None = None
         self._reading: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._answers: defaultdict[str, dict[str, tuple[float, object]]] = defaultdict(dict)
         """The answers of `shared` by name and key, each with the time until which it counts."""
 
     @property
     def client(self) -> Reader:
+        self._used_at = time.monotonic()
+        if self._closing is None or self._closing.done():
+            self._closing = asyncio.create_task(self._close_when_idle())
         return next(self._next)
+
+    async def _close_when_idle(self) -> None:
+        while (left := self._used_at + IDLE_SECONDS - time.monotonic()) > 0:  # noqa: ASYNC110 - it waits for a time
+            await asyncio.sleep(left)
+        for client in self._clients:
+            await client.close()
 
     async def status(self) -> StatusView:
         """The status, at most FRESH seconds old. Users share an error, too, so that they do not each wait for the store."""
@@ -105,5 +118,7 @@ class Desk:
             return cast("T", found)
 
     async def close(self) -> None:
+        if self._closing is not None:
+            self._closing.cancel()
         for client in self._clients:
             await client.close()

@@ -28,7 +28,9 @@ from rota.cli.web.filters import offers
 from rota.cli.web.formats import FILTERS as WORDS
 from rota.cli.web.metrics import exposition
 from rota.cli.web.screens import SCREENS
+from rota.sched import watchdog
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
+from rota.sched.base.stalls import SILENT
 from rota.sched.model.attempts import is_spoiled
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.store import open_store
@@ -48,6 +50,8 @@ if TYPE_CHECKING:
 FILES = Path(__file__).parent
 LONGEST = 1_000_000
 """The largest form that the console reads, in bytes."""
+DRAIN_SECONDS = 3
+"""The time that requests get to end after SIGTERM."""
 _STATUS = {NotFound: 404, UsageError: 400, Unreachable: 503}
 _TEMPLATES = jinja2.Environment(
     loader=jinja2.FileSystemLoader(FILES / "templates"),
@@ -140,6 +144,8 @@ async def _healthy(request: Request) -> Response:
             await request.app.state.desk.status()
         except RotaError:
             return Response("the store does not answer\n", 503, media_type="text/plain")
+        if SILENT in watchdog.problems():
+            return Response(f"not ready: {SILENT}\n", 503, media_type="text/plain")
     return Response("ok\n", media_type="text/plain")
 
 
@@ -244,7 +250,7 @@ async def serve(settings: Settings, place: socket.socket, stop: asyncio.Event) -
         access_log=False,
         proxy_headers=False,  # the guard needs the real address of a proxy
         server_header=False,
-        timeout_graceful_shutdown=3,
+        timeout_graceful_shutdown=DRAIN_SECONDS,
     )
     server = _Server(config)
     serving, ending = asyncio.create_task(server.serve(sockets=[place])), asyncio.create_task(stop.wait())

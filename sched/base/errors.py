@@ -106,12 +106,14 @@ class Unreachable(RotaError):
 
     late: the answer did not come in time. An immediate retry would probably wait just as long.
     unknown: the request was sent and may have been carried out.
+    at_limit: the server has refused a connection because it has too many. Nothing was sent.
     """
 
     exit_code = 3
     code = "unreachable"
     late = False
     unknown = False
+    at_limit = False
 
 
 class NotMigrated(Unreachable):

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 STALLS = ("broker_limit", "broker_blocked", "broker_refuses", "unroutable", "unconfirmed", "unsettled")
 """The codes in the status for a member that has its connections, but cannot pass on or settle messages."""
+SILENT, CONNECTION_LIMIT = "silent_connection", "connection_limit"
+"""The codes for a connection that gets no answer, and for a store that refuses further connections."""
 AFTER = 2.0
 """Failures are a stall once they have gone on for this many seconds. Most end with the next try."""
 GAP = 10.0
@@ -54,4 +56,4 @@ class Stalls:
     def current(self) -> dict[str, str]:
         """The cause of each stall, by its code."""
         now, found = time.monotonic(), self._series.copy().values()
-        return {each.code: each.cause for each in found if each.last - each.since >= AFTER and now < each.until}
+        return {each.code: each.cause for each in found if each.last >= each.since + AFTER - 1e-6 and now < each.until}

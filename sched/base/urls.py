@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 HEARTBEAT = 5
 """The default AMQP heartbeat, in seconds.
 
-A client notices a frozen broker after 2 x (heartbeat + 5) seconds. The broker notices a frozen worker after two to three
+A member notices a frozen broker after heartbeat + 4 seconds. The broker notices a frozen worker after two to three
 heartbeats. Until then it sends messages to that worker, and they wait there.
 """
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.errors import UsageError
 from rota.sched.base.extras import find_plugin
@@ -16,15 +16,16 @@ ENTRY_POINTS = "rota.brokers"
 """The entry point group of brokers. An entry point is named after the URL's scheme, and takes the URL and the namespace."""
 
 
-def open_broker(url: str, namespace: str = "", *, store: str = "", lease: float = 15.0) -> Broker:
+def open_broker(url: str, namespace: str = "", *, store: str = "", lease: float = 15.0, links: Any = None) -> Broker:
     """The broker at `url`. Does not connect yet. Raises UsageError if the URL is invalid or has an unknown scheme.
 
     store, lease: the settings of these names, which only the broker in the store needs.
+    links: the `MemberLinks` of a member, whose connections that broker shares.
     """
     if url == STORE:
         from rota.sched.broker.postgres import StoreBroker  # noqa: PLC0415 - loads the driver
 
-        return StoreBroker(store, lease)
+        return StoreBroker(store, lease, links)
     scheme = url.partition(":")[0] if isinstance(url, str) else ""
     kind = find_plugin(ENTRY_POINTS, scheme) or find_plugin(ENTRY_POINTS, CELERY_SCHEMES.get(scheme, scheme))
     if kind is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _thread
 import asyncio
 import ctypes
 import logging
@@ -23,6 +24,8 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+EXIT_SECONDS = 4.0
+"""A process that has been stopped ends this long after its drain timeout, whatever is still running."""
 
 
 class Interrupted(KeyboardInterrupt):
@@ -34,11 +37,12 @@ def interrupt(*_: object) -> NoReturn:
     raise Interrupted
 
 
-def stop_on_signals(echo: float = 1.0) -> asyncio.Event:
+def stop_on_signals(echo: float = 1.0, *, drain: float | None = None, code: Callable[[], int] = int) -> asyncio.Event:
     """Returns an event that SIGTERM and SIGINT set. A second signal ends the process as usual.
 
     echo: for this many seconds, a further SIGTERM counts as the same request. A signal to a process group arrives twice if a
         parent such as `timeout` or `uv run` passes it on.
+    drain: the process ends EXIT_SECONDS after this many seconds, with the exit `code`, whatever it is waiting for.
     """
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -58,7 +62,23 @@ def stop_on_signals(echo: float = 1.0) -> asyncio.Event:
 
     for number in STOP_SIGNALS:
         loop.add_signal_handler(number, on_signal, number)
+        if (
+            drain is not None
+        ):  # Python calls this even while the event loop is blocked, and the loop still learns of the signal
+            signal.signal(number, lambda *_: end_after(drain, code))
+            signal.siginterrupt(number, False)
     return stop
+
+
+def end_after(drain: float, code: Callable[[], int] = int) -> None:
+    """Ends the process if it is still alive EXIT_SECONDS after `drain` seconds. Takes no lock, so a signal handler may call it."""
+
+    def wait() -> None:
+        time.sleep(drain + EXIT_SECONDS)
+        log.warning("exiting without waiting any longer for connections, threads and hooks")
+        end_at_once(code())
+
+    _thread.start_new_thread(wait, ())
 
 
 def enable_own_loggers() -> None:

@@ -18,9 +18,10 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
 
+from rota.sched import watchdog
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
-from rota.sched.base.stalls import STALLS
+from rota.sched.base.stalls import SILENT, STALLS
 from rota.sched.model.metrics import COUNTERS, upper
 from rota.sched.model.trends import DEAD, FAILED
 
@@ -111,11 +112,11 @@ def health(stats: Stats) -> dict[str, str]:
     found = {}
     if stats.blocked >= BLOCKED_SECONDS:
         found["/live"] = f"the event loop has been blocked for {stats.blocked:.0f} s: restart this process"
-    if problems := [
-        each
-        for each in stats.to_json().get("degraded", ["lease"])
-        if each in {"lease", "broker", "foreign_vhost", *STALLS}
-    ]:
+    stored = stats.to_json().get("degraded", ["lease"])
+    problems = [each for each in stored if each in {"lease", "broker", "foreign_vhost", *STALLS}]
+    if problems := problems + [SILENT] * (
+        SILENT in watchdog.problems()
+    ):  # it may hold up the heartbeat that would note it
         found["/ready"] = f"not ready: {', '.join(problems)} (see rota status)"
     return found
 

@@ -14,7 +14,8 @@ from copy import deepcopy
 from itertools import compress
 from typing import TYPE_CHECKING, Any, get_args
 
-from rota.sched.base.stalls import STALLS, Stalls
+from rota.sched import watchdog
+from rota.sched.base.stalls import CONNECTION_LIMIT, STALLS, Stalls
 from rota.sched.member.trends import Trends
 from rota.sched.model.metrics import COUNTERS, HOUR, Lag, Refusal, bucket
 from rota.sched.model.states import OUTCOMES
@@ -138,13 +139,13 @@ class Stats:
             self._values[name] = value
 
     def report(self, causes: Mapping[str, str], **others: object) -> None:
-        """Sets the member's problems: those in `causes` and in `stalls`, and the `others` that are true. Logs new stalls."""
-        causes = {**causes, **self.stalls.current()}
+        """Sets the member's problems: those in `causes`, in `stalls` and of the watchdog, and the `others` that are true. Logs new stalls."""
+        causes = {**causes, **self.stalls.current(), **watchdog.problems()}
         with self._lock:
             known = self._values.get("causes", {})
             self._values["degraded"] = [*causes, *(name for name, present in others.items() if present)]
             self._values["causes"] = {code: cause[:LONGEST_CAUSE] for code, cause in causes.items() if cause}
-        for code in STALLS:
+        for code in (*STALLS, CONNECTION_LIMIT):
             if causes.get(code) and code not in known:
                 log.warning("stalled (%s): %s", code, causes[code])
 

@@ -1,7 +1,7 @@
 """The scheduler process. It joins as a member, claims and publishes runs, and carries out the recurring duties of the cluster.
 
-It has one asyncio loop and a heartbeat thread. It uses separate connections to the store for claims and duties, notifications,
-heartbeats, AMQP commands, and housekeeping.
+It has one asyncio loop and a heartbeat thread. Heartbeats and notifications have their own connections to the store. Claims,
+AMQP commands and housekeeping share one unless they are busy (`member_links.py`).
 
 A membership ends when the process has to stop, when the store reports that the member was declared dead, or when a claim gets no
 response. Such a claim may have been committed. So the scheduler joins again under a new id, and a sweep publishes the runs of the
@@ -34,6 +34,7 @@ from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.scheduler.waiters import Waiters
 from rota.sched.store import open_store
+from rota.sched.store.member_links import MemberLinks
 from rota.sched.store.optional import Needs, lacks
 from rota.sched.store.values import OtherBroker, Swept
 
@@ -70,7 +71,7 @@ def run_scheduler(settings: Settings) -> int:
         scheduler = Scheduler(settings)
         gc.freeze()  # or each full collection would examine all imported modules
         gc.set_threshold(20_000)  # the rows of a claim are gone before a collection would examine them
-        await scheduler.run(stop_on_signals())
+        await scheduler.run(stop_on_signals(drain=settings.drain_timeout))
 
     asyncio.run(run())
     return 0
@@ -80,13 +81,15 @@ class Scheduler:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._store = open_store(settings.store)
-        self._link = self._store.async_link("scheduler")
-        self._command_link = self._store.async_link("commands")
+        self._links = links = MemberLinks(self._store, "scheduler")
+        self._link, self._command_link, self._house_link = map(links.link, ("claims", "commands", "housekeeping"))
         self._stats = Stats()
         if settings.metrics:
             collector = monitor.Collector(self._stats, "scheduler")
             monitor.open_port(settings.metrics, collector, lambda: monitor.health(self._stats))
-        broker = open_broker(settings.broker, settings.namespace, store=settings.store, lease=settings.lease)
+        broker = open_broker(
+            settings.broker, settings.namespace, store=settings.store, lease=settings.lease, links=links
+        )
         self._broker = name_of(broker)
         self._publisher = broker.publisher("rota scheduler publish", self._broker_up)
         self._consumer = broker.consumer("rota scheduler consume", self._consumer_up)
@@ -104,6 +107,10 @@ class Scheduler:
 
     async def run(self, stop: asyncio.Event) -> None:
         """Runs one membership after the other, until `stop` is set."""
+        async with self._links.tended():
+            await self._run(stop)
+
+    async def _run(self, stop: asyncio.Event) -> None:
         identity = await self._link.run(self._store.identity())  # fails at once if the store is not usable
         await self._publisher.start(store=identity)  # fails at once if the vhost belongs to another store
         listening = asyncio.create_task(self._store.listen(self._wake, self._broadcast_cancel))
@@ -122,7 +129,7 @@ class Scheduler:
         await collector.stop()
         listening.cancel()
         await asyncio.gather(listening, return_exceptions=True)
-        for each in (self._consumer, self._publisher, self._link, self._command_link):
+        for each in (self._consumer, self._publisher):
             await each.close()
 
     async def _try_membership(self, stop: asyncio.Event) -> None:
@@ -263,14 +270,10 @@ class Scheduler:
             await dispatcher.pause(EVENT_SECONDS)
 
     async def _keep_house(self) -> None:
-        """Runs one round of housekeeping. It has its own connection, so that waiting for locks does not delay claims."""
-        link = self._store.async_link("housekeeping")
-        try:
-            work = self._store.keep_house(link, self._settings.history_keep, self._drop_queues)
-            for line in await tolerant(log, "housekeeping", work) or ():
-                log.info(line)
-        finally:
-            await link.close()
+        """Runs one round of housekeeping. It has its own link, so that waiting for locks does not delay claims."""
+        work = self._store.keep_house(self._house_link, self._settings.history_keep, self._drop_queues)
+        for line in await tolerant(log, "housekeeping", work) or ():
+            log.info(line)
 
     async def _drop_queues(self, names: Sequence[str]) -> list[str]:
         """Deletes unused queues from the broker. Returns the names of those that are gone, including invalid names."""
@@ -304,6 +307,7 @@ class Scheduler:
             numbers_back=dispatcher is not None and dispatcher.numbers_back,
         )
         self._stats.set("queues", self._depths.figures())
+        self._stats.set("connections", self._links.most)
         self._stats.set("parked", self._depths.parked)
         self._stats.set("unconfirmed", dispatcher.unconfirmed if dispatcher else 0)
         return self._stats.to_json()

@@ -90,7 +90,7 @@ class SharedLink:
     def run(self, txn: Transaction[T]) -> T:
         (links, line, freed), began = self._own.get(), time.monotonic()
         if not line.acquire(timeout=self.seconds):
-            raise _still_waiting()
+            raise still_waiting()
         try:
             with freed:
                 while (link := links.take()) is None:
@@ -118,7 +118,7 @@ class SharedLink:
 def _pause(deadline: float) -> float:
     """The time until the first request in the line looks again. Raises Unreachable after its deadline."""
     if (left := deadline - time.monotonic()) <= 0:
-        raise _still_waiting()
+        raise still_waiting()
     return min(left, SHARE_SECONDS / 2)
 
 
@@ -127,7 +127,7 @@ def _since(began: float, seconds: float, txn: Transaction[T]) -> Transaction[T]:
     return txn if time.monotonic() - began < 0.001 else replace(txn, deadline=min(txn.deadline, began + seconds))
 
 
-def _still_waiting() -> Unreachable:
+def still_waiting() -> Unreachable:
     error = Unreachable("the store does not answer, and requests of other threads are still waiting")
     error.late = True
     return error
@@ -146,7 +146,7 @@ class ThreadedLink:
 
     def _in_time(self, txn: Transaction[T], deadline: float) -> T:
         if time.monotonic() >= deadline:
-            raise _still_waiting()
+            raise still_waiting()
         return self._link.run(replace(txn, deadline=deadline))
 
     async def close(self) -> None:

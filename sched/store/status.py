@@ -23,6 +23,14 @@ DEGRADED = {
     "no_scheduler": ("no scheduler is running, so no job starts", "start one with `rota scheduler`"),
     "no_worker": ("no worker is running, so nothing is executed", "start one with `rota worker`"),
     "lease": ("a member cannot reach the store and has stopped starting and publishing runs", "read its log"),
+    "silent_connection": (
+        "a connection of a member has stopped answering without being closed",
+        "the member replaces it by itself; if this repeats, check the proxies, firewalls and NATs on the way",
+    ),
+    "connection_limit": (
+        "the store is out of connections, so runs wait for one",
+        "run `rota doctor`, which compares the need with the limit",
+    ),
     "broker": ("a member cannot use the broker, so due jobs wait in the store", "run `rota doctor`"),
     "foreign_vhost": (
         "the broker's vhost belongs to another Rota store",

@@ -92,6 +92,12 @@ def transaction(
     return decorate
 
 
+@transaction(reads=True)
+def ping() -> Steps[None]:
+    """An empty transaction, which shows that a link works."""
+    yield from ()
+
+
 def run_now(work: Work[T]) -> T:
     """Runs `work` on a synchronous connection."""
     answer = None

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 from proxy import Proxy
-from rota.sched.store.postgres.connections.waits import Connection, SilenceError
+from rota.sched.store.postgres.connections.waits import Connection, DeadlineError
 from servers.errors import NotReady
 from servers.patroni import Node, Patroni, url_of
 from servers.process import wait_until
@@ -106,7 +106,7 @@ class Failovers:
             time.monotonic() + RECOVER,
         )
         while time.monotonic() < end:
-            with suppress(psycopg.OperationalError, SilenceError):
+            with suppress(psycopg.OperationalError, DeadlineError):
                 connection = Connection.connect(url, autocommit=True)
                 connection.deadline = end  # without a standby, the commit would wait for ever
                 connection.execute(COMMIT)

@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import math
 import time
 from contextvars import Context
-from functools import cached_property
+from functools import cached_property, partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from rota.sched import watchdog
+from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.store.shared_links import SharedAsyncLink, SharedLink
+from rota.workers.commits.connection_line import Line
 from rota.workers.runtime import forks
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     import sqlalchemy as sa
     from rota.sched.store.protocol import Store
-    from rota.sched.store.transaction import Transaction
+    from rota.sched.store.transaction import Transaction, Work
+    from rota.workers.attempts.attempt import Attempt
     from sqlalchemy.ext.asyncio import AsyncEngine
 
 T = TypeVar("T")
@@ -25,9 +32,8 @@ MOST_TRANSACTIONS = 20
 """The most transactions of sync handlers that a process has open, and the most of async ones."""
 WRITE_CONNECTIONS = 4
 """The most connections for `ctx.write`: one for groups, and the others for single runs that have failed or waited in a group."""
-IDLE_SECONDS = 10.0
-"""The connections for transactions close after this time without one, because other workers may be waiting for theirs."""
-_ENGINES = ("engine", "async_engine", "write_engine")
+IDLE_SECONDS, SHORT_IDLE_SECONDS = 10.0, 0.5
+"""A connection closes after it has been idle for the first time, or for the second while the store refuses connections."""
 _GUARD = "rota.workers.commits.transaction_guard"
 """This module imports SQLAlchemy, which takes a while. Many workers never need it."""
 
@@ -38,32 +44,44 @@ class Pools:
     def __init__(self, store: Store, concurrency: int) -> None:
         self.store = store
         self._depth = forks.depth
-        self.used = math.inf
-        """The monotonic time at which the last transaction ended. Infinite while no connection needs closing."""
         self._size = min(MOST_TRANSACTIONS, concurrency)
         self._link = SharedLink(store, "handlers")
         self._async_link = SharedAsyncLink(store, "handlers")
+        self._links_used = math.inf
+        """The monotonic time at which the last request on a link ended. Infinite while no link needs closing."""
+        self._pools: dict[sa.Engine | AsyncEngine, _Pool] = {}
+        self.line = Line()
+        """The runs that wait for a connection that belongs to no engine."""
 
     @property
     def forked(self) -> bool:
         """Whether a handler has forked this process. The connections of the engines then belong to its parent."""
         return forks.depth != self._depth
 
+    @property
+    def most(self) -> int:
+        """The connections that the engines in use can have at a time."""
+        return sum(pool.size for pool in self._pools.copy().values())
+
     @cached_property
     def engine(self) -> sa.Engine:
         engine = self.store.engine("handlers", self._size)
         import_module(_GUARD).watch(engine)
+        self._pools[engine] = _Pool(engine, self._size)
         return engine
 
     @cached_property
     def write_engine(self) -> sa.Engine:
         """Groups of writes do not wait for the connections that long transactions of handlers keep."""
-        return self.store.engine("writes", WRITE_CONNECTIONS)
+        engine = self.store.engine("writes", WRITE_CONNECTIONS)
+        self._pools[engine] = _Pool(engine, WRITE_CONNECTIONS)
+        return engine
 
     @cached_property
     def async_engine(self) -> AsyncEngine:
         engine = self.store.async_engine("handlers", self._size)
         import_module(_GUARD).watch(engine.sync_engine)
+        self._pools[engine] = _Pool(engine.sync_engine, self._size)
         return engine
 
     async def load_async_engine(self) -> AsyncEngine:
@@ -72,30 +90,79 @@ class Pools:
             await asyncio.to_thread(import_module, _GUARD)
         return self.async_engine
 
+    def line_of(self, engine: sa.Engine | AsyncEngine) -> Line:
+        """The runs that wait for a connection of one of the engines."""
+        return self._pools[engine].line
+
     def run(self, txn: Transaction[T]) -> T:
         """Runs a request of a handler in a transaction of its own."""
-        return self._link.run(txn)
+        try:
+            return self._link.run(txn)
+        finally:
+            self._links_used = time.monotonic()
 
     async def arun(self, txn: Transaction[T]) -> T:
         """The asyncio twin of `run`."""
         # A timer keeps the context variables of its task even after it is cancelled, so the request does not get those of the run.
-        return await asyncio.create_task(self._async_link.run(txn), context=Context())
+        try:
+            return await asyncio.create_task(self._async_link.run(txn), context=Context())
+        finally:
+            self._links_used = time.monotonic()
+
+    def request(self, attempt: Attempt, txn: Transaction[T], *, awaited: bool) -> Work[T]:
+        """Calls `arun` or `run`, and waits for a connection if the store refuses one."""
+        call: Callable[[Transaction[T]], Any] = self.arun if awaited else self.run
+        return self.line.take_turn(attempt, partial(call, txn), awaited=awaited)
 
     async def close_idle(self) -> None:
-        """Closes the connections for transactions if none has been used for IDLE_SECONDS."""
-        if self.used + IDLE_SECONDS < time.monotonic():
-            pools: list[Any] = [vars(self)[name].pool for name in _ENGINES if name in vars(self)]
-            if not any(pool.checkedout() for pool in pools):
-                await self._close_engines()
-
-    async def _close_engines(self) -> None:
-        self.used = math.inf
-        if "async_engine" in vars(self):
-            await self.async_engine.dispose()
-        for name in {"engine", "write_engine"} & vars(self).keys():
-            await asyncio.to_thread(vars(self)[name].dispose)
+        """Closes the connections that have been idle for a while, because other workers may be waiting for theirs."""
+        seconds = SHORT_IDLE_SECONDS if CONNECTION_LIMIT in watchdog.problems() else IDLE_SECONDS
+        await self._close(time.monotonic() - seconds)
 
     async def close(self) -> None:
-        await self._close_engines()
-        await self._async_link.close()
-        await asyncio.to_thread(self._link.close)
+        await self._close(math.inf)
+
+    async def _close(self, used_before: float) -> None:
+        for engine, pool in self._pools.copy().items():
+            if pool.idle_since <= used_before:
+                dispose: Any = engine.dispose
+                await (dispose() if inspect.iscoroutinefunction(dispose) else asyncio.to_thread(dispose))
+        if self._links_used <= used_before:
+            self._links_used = math.inf
+            await self._async_link.close()
+            await asyncio.to_thread(self._link.close)
+
+
+class _Pool:
+    """Follows the pool of an engine. SQLAlchemy cannot close single idle connections, so a pool that is too large is replaced."""
+
+    def __init__(self, engine: sa.Engine, size: int) -> None:
+        from sqlalchemy import event  # noqa: PLC0415 - the engine has imported it
+
+        self.size = size
+        self._idle: dict[Any, float] = {}
+        """Since when each open connection has been in the pool."""
+        self._generation = 0
+        self.line = Line(lambda: bool(self._idle))
+        for name, listener in (("checkout", self._out), ("checkin", self._in), ("engine_disposed", self._replaced)):
+            event.listen(engine, name, listener)
+
+    @property
+    def idle_since(self) -> float:
+        return min(self._idle.copy().values(), default=math.inf)
+
+    def _out(self, _connection: object, entry: Any, _proxy: object) -> None:
+        self._idle.pop(entry, None)
+        entry.record_info[_Pool] = self._generation
+
+    def _in(self, connection: object, entry: Any) -> None:
+        if connection is None:
+            self._idle.pop(entry, None)
+        elif entry.record_info.get(_Pool) == self._generation:
+            self._idle[entry] = time.monotonic()
+        else:
+            entry.close()  # its pool is gone
+
+    def _replaced(self, _engine: object) -> None:
+        self._generation += 1
+        self._idle = {}

@@ -17,6 +17,7 @@ from rota.sched.store.transaction import run_now
 from rota.sched.store.user_writes import Patience, WriteFailed
 from rota.workers.attempts.handover import hand_over
 from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.connection_line import may_wait
 from rota.workers.commits.transaction import superseded
 
 if TYPE_CHECKING:
@@ -51,6 +52,17 @@ class Failure(NamedTuple):
     contended: bool = False
     away: bool = False
 
+    @property
+    def at_limit(self) -> bool:
+        """Whether the store has refused the connection because it has too many."""
+        return isinstance(self.error, Unreachable) and self.error.at_limit
+
+    def may_repeat(self, attempt: Attempt, since: float) -> bool:
+        """Whether to try again for an attempt whose writes have waited since this time."""
+        if self.at_limit:
+            return may_wait(attempt, since)
+        return (self.contended or self.away) and time.monotonic() - since < WAIT_SECONDS
+
 
 def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, Standing] | Failure:
     """Commits a group. Returns the runs whose end the store has rejected, with their current state."""
@@ -68,8 +80,6 @@ def commit(pools: Pools, group: Group, patience: Patience) -> Mapping[RunKey, St
         return _failure(store, failed.__cause__ or failed)._replace(suspect=failed.position, away=False)
     except BaseException as error:  # noqa: BLE001 - SQLAlchemy calls functions of the user, which may raise anything
         return _failure(store, error)
-    finally:
-        pools.used = time.monotonic()
     return refused
 
 
@@ -116,8 +126,8 @@ def end_alone(pools: Pools, attempt: Attempt, end: End, random: float) -> End:
                 attempt.completed = True
                 return end._replace(kind="completed")
             outcome, in_doubt = Failure(superseded(attempt)), False
-        attempt.committing = in_doubt = in_doubt or outcome.away
-        if not (outcome.contended or outcome.away) or waited > WAIT_SECONDS:
+        attempt.committing = in_doubt = in_doubt or (outcome.away and not outcome.at_limit)
+        if not outcome.may_repeat(attempt, began):
             attempt.error = outcome.error
             return judge(attempt, None, outcome.error, random, time.monotonic() - attempt.began)
         time.sleep(lock_seconds(waited) / 4)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-import time
 from contextlib import ExitStack
 from contextvars import ContextVar
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
@@ -184,7 +184,7 @@ class HandlerTransaction:
                 attempt.result, attempt.checkpoint, attempt.pending = self._before
             elif last:
                 attempt.completed, attempt.pending = True, NOTHING
-            attempt.block, self._pools.used = None, time.monotonic()
+            attempt.block = None
 
     def _complete(self) -> Work[None]:
         attempt, store = self._attempt, self._pools.store
@@ -222,16 +222,25 @@ class HandlerTransaction:
             raise UsageError(
                 f"ctx.transaction(raw=True) needs Postgres, but the store is {engine.dialect.name}: leave out `raw`"
             )
+        line, connect = self._pools.line_of(engine), partial(self._aconnect if self._async else self._connect, engine)
+        try:
+            self._connection = yield from line.take_turn(self._attempt, connect, awaited=self._async)
+        except exc.TimeoutError as error:  # a full pool is not the handler's fault
+            raise Unreachable(
+                "other runs of this worker kept all its connections for ctx.transaction() for 30 s: shorten their "
+                "transactions, or use more workers with a lower ROTA_CONCURRENCY"
+            ) from error
         with self._pools.store.outages():
-            try:
-                self._connection = yield engine.connect()
-            except exc.TimeoutError as error:  # a full pool is not the handler's fault
-                raise Unreachable(
-                    "other runs of this worker kept all its connections for ctx.transaction() for 30 s: shorten their "
-                    "transactions, or use more workers with a lower ROTA_CONCURRENCY"
-                ) from error
             self._guard: Guard = yield self._in_sync(lambda connection: Guard(connection, self._pools.store))
         self._endings.push(lambda _, error, __: self._guard.end(error))
+
+    def _connect(self, engine: Any) -> Any:
+        with self._pools.store.outages():
+            return engine.connect()
+
+    async def _aconnect(self, engine: Any) -> Any:
+        with self._pools.store.outages():
+            return await engine.connect()
 
     def _prepare(self, *, to_end: bool) -> Any:
         """Comes before a submit, or before the end. Raises Refused if the transaction cannot commit any more."""

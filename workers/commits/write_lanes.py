@@ -106,7 +106,8 @@ class WriteLanes:
                 slow = time.monotonic() - began > GROUP_SECONDS
                 self._size = max(1, len(group) // 2) if slow else min(LARGEST, max(self._size, 2 * len(group)))
             elif failure.away:
-                log.warning("the writes of %s runs are waiting for the store: %s", len(group), failure.error)
+                if not failure.at_limit:  # the worker logs that once
+                    log.warning("the writes of %s runs are waiting for the store: %s", len(group), failure.error)
                 self._waiting.extendleft(reversed([each for each in group if self._may_wait(each[0], failure)]))
                 await asyncio.sleep(backoff.pause())
             else:
@@ -178,7 +179,7 @@ class WriteLanes:
         since = self.since[attempt] = self.since[attempt] or time.monotonic()
         now, timeout = time.monotonic(), attempt.timeout
         stopped = attempt.cancelled or (timeout is not None and now > (attempt.started or attempt.began) + timeout)
-        if (failure.away or (failure.contended and not stopped)) and now - since < WAIT_SECONDS:
+        if failure.may_repeat(attempt, since) and not (failure.contended and stopped):
             attempt.progress = _WAITS if failure.contended else attempt.progress
             return True
         self._remove(attempt)

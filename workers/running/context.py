@@ -9,7 +9,7 @@ from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from numbers import Real
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
@@ -126,7 +126,7 @@ class RunContext:
     def members(self) -> Iterator[BatchMember]:
         after = None
         while True:
-            page, after = self._pools.run(self._members(after))
+            page, after = run_now(self._request(self._members(after), awaited=False))
             yield from page
             if not after:
                 return
@@ -134,7 +134,7 @@ class RunContext:
     async def amembers(self) -> AsyncIterator[BatchMember]:
         after = None
         while True:
-            page, after = await self._pools.arun(self._members(after))
+            page, after = await run_awaited(self._request(self._members(after), awaited=True))
             for member in page:
                 yield member
             if not after:
@@ -142,6 +142,10 @@ class RunContext:
 
     def _members(self, after: Place | None) -> Transaction[tuple[list[BatchMember], Place | None]]:
         return waiters.members(keeping_needs(self._pools.store), self.job_id, after)
+
+    def _request(self, txn: Transaction[T], *, awaited: bool) -> Work[T]:
+        """Runs a transaction on a connection of its own."""
+        return self._pools.request(self._attempt, txn, awaited=awaited)
 
     def _record(self, more: Pending) -> None:
         with TURN:
@@ -164,16 +168,16 @@ class RunContext:
         self._attempt.result = (value,)
 
     def submit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
-        return run_now(self._submit([self._job(call, when, options)], "run"))[0]
+        return run_now(self._submit([self._job(call, when, options)], awaited=False))[0]
 
     async def asubmit(self, call: Call, when: When | None = None, **options: Unpack[Options]) -> JobRef:
-        return (await run_awaited(self._submit([self._job(call, when, options)], "arun")))[0]
+        return (await run_awaited(self._submit([self._job(call, when, options)], awaited=True)))[0]
 
     def submit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
-        return run_now(self._submit(self._inheriting(new_jobs, items), "run"))
+        return run_now(self._submit(self._inheriting(new_jobs, items), awaited=False))
 
     async def asubmit_many(self, items: Iterable[Submittable]) -> list[JobRef]:
-        return await run_awaited(self._submit(self._inheriting(new_jobs, items), "arun"))
+        return await run_awaited(self._submit(self._inheriting(new_jobs, items), awaited=True))
 
     def _job(self, call: Call, when: When | None, options: Options) -> NewJob:
         return self._inheriting(new_job, call, Once() if when is None else when, **options)
@@ -186,10 +190,10 @@ class RunContext:
         finally:
             INHERITANCE.reset(before)
 
-    def _submit(self, jobs: Sequence[NewJob], method: Literal["run", "arun"]) -> Work[list[JobRef]]:
+    def _submit(self, jobs: Sequence[NewJob], *, awaited: bool) -> Work[list[JobRef]]:
         """Stores jobs: all or none in the open transaction, and otherwise batch by batch."""
-        via, refs = self._attempt.block or self._pools, []
-        if (own := via is self._pools) and self._attempt.pending.writes:
+        block, refs = self._attempt.block, []
+        if (own := block is None) and self._attempt.pending.writes:
             raise Refused(
                 f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
@@ -197,7 +201,10 @@ class RunContext:
         submits = [submit_jobs(self._pools.store, batch, own_transaction=own) for batch in in_batches(jobs)]
         atomic = own or (len(jobs) < 2 and not any(job.needs for job in jobs))
         for txn in map(all_or_none, submits) if atomic else [undone_if_refused(all_or_none(*submits))]:
-            refs += yield getattr(via, method)(self._fenced(txn) if own else txn)
+            if block is None:
+                refs += yield from self._request(self._fenced(txn), awaited=awaited)
+            else:
+                refs += yield block.arun(txn) if awaited else block.run(txn)
         return refs
 
     def _fenced(self, txn: Transaction[T]) -> Transaction[T]:
@@ -221,16 +228,16 @@ class RunContext:
         self._attempt.progress = json.dumps({"fraction": round(float(fraction), 4), "note": clean(note)[:REASON_LIMIT]})
 
     def checkpoint(self, value: Any) -> None:
-        run_now(self._checkpoint(value, self._pools.run))
+        run_now(self._checkpoint(value, awaited=False))
 
     async def acheckpoint(self, value: Any) -> None:
-        await run_awaited(self._checkpoint(value, self._pools.arun))
+        await run_awaited(self._checkpoint(value, awaited=True))
 
     @property
     def last_checkpoint(self) -> Any:
         return None if self._attempt.checkpoint is None else json.loads(self._attempt.checkpoint)
 
-    def _checkpoint(self, value: Any, run: Callable[..., Any]) -> Work[None]:
+    def _checkpoint(self, value: Any, *, awaited: bool) -> Work[None]:
         attempt, text = self._attempt, results.checkpoint(value)
         self._check_in_time()
         if block := attempt.block:  # a rollback has to undo the checkpoint, and after the commit no attempt reads it
@@ -240,6 +247,8 @@ class RunContext:
                 f"the checkpoint would be stored before the pending writes and jobs of run {attempt.run.key}: commit writes with "
                 "ctx.transaction(checkpoint=...), and call ctx.follow and ctx.add_members after the last checkpoint"
             )
-        elif (yield run(self._pools.store.settle([attempt.end("checkpoint", result=text, waits=True)]))):
-            raise superseded(attempt)
+        else:
+            settle = self._pools.store.settle([attempt.end("checkpoint", result=text, waits=True)])
+            if (yield from self._request(settle, awaited=awaited)):
+                raise superseded(attempt)
         attempt.checkpoint = text

@@ -28,7 +28,9 @@ from dataclasses import dataclass
 from multiprocessing import resource_tracker
 from typing import TYPE_CHECKING, Any
 
+from rota.sched import watchdog
 from rota.sched.base.errors import RotaError
+from rota.sched.base.stalls import AFTER
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
 from rota.workers.processes.recycling import why_worn
 from rota.workers.processes.worker_processes import kill_session
@@ -327,6 +329,9 @@ class _Child:
                     self.begun = True
                 elif "set" in message:
                     setattr(self._attempt, *message["set"])
+                elif "problem" in message:
+                    code, cause = message["problem"]
+                    watchdog.report(code, f"{cause} (in {self})", AFTER)
                 elif not self._answer.done():
                     self._answer.set_result(message)
         except (EOFError, OSError):

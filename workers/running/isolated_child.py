@@ -23,8 +23,10 @@ from contextlib import AsyncExitStack
 from contextvars import copy_context
 from dataclasses import fields, replace
 from functools import partial
+from multiprocessing.connection import wait
 from typing import TYPE_CHECKING, Any
 
+from rota.sched import watchdog
 from rota.sched.apps.load_app import load_app
 from rota.sched.apps.several_apps import picker
 from rota.sched.base.chance import CHANCE
@@ -35,7 +37,7 @@ from rota.sched.member.lifecycle import STOP_SIGNALS, enable_own_loggers
 from rota.sched.store import open_store
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import judge
-from rota.workers.commits.connection_pools import Pools
+from rota.workers.commits.connection_pools import IDLE_SECONDS, Pools
 from rota.workers.commits.group_commit import end_alone
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory
@@ -146,6 +148,7 @@ class _Child:
                 self._send({"failed": f"{type(error).__name__}: {error}"})
                 return
             enable_own_loggers()
+            watchdog.pass_on_problems(lambda code, cause: self._send({"problem": [code, cause]}))
             if metrics is not None:
                 self._metrics.report_to(metrics)
             self._send({"ready": True})
@@ -154,6 +157,8 @@ class _Child:
 
     def _serve(self, app: App, start_variables: StartVariables) -> None:
         while True:
+            if not wait([self._connection], IDLE_SECONDS):
+                event_loop.run_in(self._loop, self._pools.close())
             try:
                 name, fields = pickle.load(self._orders)  # noqa: S301 - written by `order`, in the worker
             except EOFError:

@@ -19,8 +19,10 @@ from rota.sched.base.durations import count_text, duration_text
 from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.base.ids import NAME
 from rota.sched.base.version import __version__
+from rota.sched.broker.choice import STORE as STORE_BROKER
 from rota.sched.member.heartbeat import clock_offset
 from rota.sched.store import open_store
+from rota.sched.store.common.doctor import READ_ONLY
 from rota.sched.store.views import Check, Row
 from rota.sched.timing.zones import zone_source
 
@@ -30,6 +32,18 @@ if TYPE_CHECKING:
 
     from rota.sched.member.settings import Settings
     from rota.sched.store.status import StatusView
+
+_SYMPTOMS = (
+    "silent",
+    "no_scheduler",
+    "no_worker",
+    "no_consumers",
+    "consumers",
+    "lease",
+    "stalled",
+    "unsettled",
+    "overdue",
+)
 
 
 @command(
@@ -106,7 +120,12 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
         try:
             own = link.run(store.checkup(highest, renumber=fix_fence))
         except RotaError as error:
-            own = [Check("store", "failed", str(error), "see the message")]
+            own, blocked = [Check("store", "failed", str(error), "see the message")], True
+        else:
+            blocked = any(check.figures == READ_ONLY for check in own)
+    if blocked:  # a store that cannot be used is the cause of these
+        members = [check for check in members if check.name not in _SYMPTOMS]
+        broker = [] if settings.broker == STORE_BROKER else [check for check in broker if check.name not in _SYMPTOMS]
     return [zone_check, *own, *members, *broker]
 
 

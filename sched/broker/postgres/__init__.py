@@ -18,16 +18,23 @@ from rota.sched.store import open_store
 from rota.sched.store.postgres.store import PostgresStore
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rota.sched.broker.protocol import OnUp
+    from rota.sched.store.member_links import MemberLinks
+    from rota.sched.store.protocol import AsyncLink
 
 
 class StoreBroker:
-    """Raises UsageError unless `store` is the URL of a Postgres store. `lease` is that of its consumers, in seconds."""
+    """Raises UsageError unless `store` is the URL of a Postgres store. `lease` is that of its consumers, in seconds.
+
+    With the `links` of a member, it shares that member's connections.
+    """
 
     name = "the store"
 
-    def __init__(self, store: str, lease: float) -> None:
-        opened = open_store(store) if store else None
+    def __init__(self, store: str, lease: float, links: MemberLinks | None = None) -> None:
+        opened = links.store if links else open_store(store) if store else None
         if not isinstance(opened, PostgresStore):
             raise UsageError(
                 f"ROTA_BROKER=store keeps messages in Postgres, but the store is {shown(store) if store else 'not set'}: "
@@ -35,9 +42,10 @@ class StoreBroker:
             )
         self._store = opened
         self._lease = lease
+        self._link: Callable[[str], AsyncLink] = links.link if links else opened.async_link
 
     def publisher(self, name: str, on_up: OnUp | None = None) -> StorePublisher:
-        return StorePublisher(self._store, name, on_up)
+        return StorePublisher(self._store, self._link(name.removeprefix("rota ")), name, on_up)
 
     def consumer(self, name: str, on_up: OnUp | None = None) -> StoreConsumer:
-        return StoreConsumer(self._store, name, on_up, self._lease)
+        return StoreConsumer(self._store, self._link(name.removeprefix("rota ")), name, on_up, self._lease)

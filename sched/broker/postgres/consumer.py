@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
 import math
 import time
 import uuid
@@ -27,17 +26,15 @@ from rota.sched.broker.postgres import statements as sql
 from rota.sched.broker.postgres.link import STABLE, Stored, StoreLink
 from rota.sched.broker.postgres.marks import Mark
 from rota.sched.broker.topology import DEAD
+from rota.sched.store.postgres.connections.listener import Subscription
 from rota.sched.store.postgres.fragments import array
-from rota.sched.store.postgres.jobs.notifications import AGAIN_SECONDS, hear_all
-from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rota.sched.broker.protocol import OnMessage, OnUp
     from rota.sched.store.postgres.store import PostgresStore
-
-log = logging.getLogger(__name__)
+    from rota.sched.store.protocol import AsyncLink
 
 BEAT_SECONDS = 5.0
 """The longest time between two renewals of the lease. Each comes with a look at all queues."""
@@ -78,8 +75,8 @@ class _Reader:
 class StoreConsumer(StoreLink):
     """Each error of the store ends an epoch. The next one has a new id, and ends the lease of the old one."""
 
-    def __init__(self, store: PostgresStore, name: str, on_up: OnUp | None, lease: float) -> None:
-        super().__init__(store, name, on_up)
+    def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None, lease: float) -> None:
+        super().__init__(store, link, name, on_up)
         self.epoch = 0
         self._lease = lease
         self._me = ""
@@ -313,29 +310,13 @@ class StoreConsumer(StoreLink):
     # Notifications.
 
     async def _listen(self, tried: asyncio.Event) -> None:
-        link = self._store.async_link(f"{self.name.removeprefix('rota ')} listen")
-        warned = False
-        while True:
-            try:
-                connection = await link.connection()
-                if link.pooled:
-                    return
-                connection.deadline = time.monotonic() + PATIENCE
-                await connection.execute(f'listen "{sql.CHANNEL}{self._me}"; listen {sql.BROADCAST}', prepare=False)
-                await connection.execute(sql.LISTENING, [self._me])
-                self._hearing, warned = True, False
-                tried.set()
-                await hear_all(connection, self._hear)
-            except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
-                if not warned:
-                    log.warning("%s gets no notifications, and polls until they are back: %s", self.name, error)
-                warned = True
-            finally:
-                self._hearing, self._look_at = False, 0.0
-                self._work.set()
-                tried.set()
-                await link.close()
-            await asyncio.sleep(AGAIN_SECONDS)
+        def hearing(now: bool) -> None:  # noqa: FBT001 - as `Subscription` calls it
+            self._hearing, self._look_at = now, 0.0
+            self._work.set()
+            tried.set()
+
+        channels = [f"{sql.CHANNEL}{self._me}", sql.BROADCAST]
+        await self._store.listener.listen(Subscription(channels, self._hear, hearing, sql.listening(self._me)))
 
     def _take_copy(self, id_: int, queue: str, body: bytes, properties: str) -> None:
         self._copies.add(id_)

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from rota.sched.broker.protocol import OnUp
     from rota.sched.broker.topology import Topology
     from rota.sched.store.postgres.store import PostgresStore
+    from rota.sched.store.protocol import AsyncLink
 
 log = logging.getLogger(__name__)
 
@@ -53,12 +54,12 @@ class StoreLink:
     foreign = None
     blocked = False
 
-    def __init__(self, store: PostgresStore, name: str, on_up: OnUp | None) -> None:
+    def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None) -> None:
         self.name = name
         self.up = False
         self.trouble: str | None = "not started"
         self._store = store
-        self._link = store.async_link(name.removeprefix("rota "))
+        self._link = link
         self._on_up = on_up
         self._task: asyncio.Task[None] | None = None
         self._tried = asyncio.Event()

@@ -14,6 +14,7 @@ from rota.sched.broker.postgres import statements as sql
 from rota.sched.broker.postgres.link import StoreLink
 from rota.sched.broker.protocol import Publisher
 from rota.sched.broker.topology import CONTROL, EVENTS, check_exchange, destination
+from rota.sched.store.transaction import ping
 from rota.sched.store.values import ALWAYS_ON
 
 if TYPE_CHECKING:
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
     from rota.sched.broker.protocol import OnUp
     from rota.sched.store.postgres.store import PostgresStore
+    from rota.sched.store.protocol import AsyncLink
 
 log = logging.getLogger(__name__)
 
@@ -32,8 +34,8 @@ _PROPERTIES = [each.name for each in fields(Outgoing) if each.name not in {"body
 
 
 class StorePublisher(StoreLink, Publisher):
-    def __init__(self, store: PostgresStore, name: str, on_up: OnUp | None) -> None:
-        super().__init__(store, name, on_up)
+    def __init__(self, store: PostgresStore, link: AsyncLink, name: str, on_up: OnUp | None) -> None:
+        super().__init__(store, link, name, on_up)
         self._pending: list[tuple[Outgoing, Callable[[Publish], None]]] = []
         """The messages without an outcome."""
 
@@ -52,7 +54,7 @@ class StorePublisher(StoreLink, Publisher):
         return not self._pending
 
     async def _open(self) -> None:
-        await self._link.connection()
+        await self._link.run(ping())
 
     async def _serve(self) -> None:
         while self._pending or not self._closing:
@@ -98,7 +100,7 @@ class StorePublisher(StoreLink, Publisher):
 
     async def _hand(self, queue: str, delay: int, message: Outgoing) -> bool:
         properties = _properties(message)
-        if delay or self._link.pooled or len(message.body) + len(properties) > LONGEST_COPY:
+        if delay or self._store.pooled or len(message.body) + len(properties) > LONGEST_COPY:
             return False
         return bool(
             await self._link.run(sql.run("hand", sql.HAND, queue=queue, body=message.body, properties=properties))

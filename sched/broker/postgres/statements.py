@@ -7,6 +7,7 @@ time before the marks of consumers (`marks.py`).
 from __future__ import annotations
 
 from typing import Any
+from uuid import UUID
 
 from rota.sched.broker.topology import PARKED
 from rota.sched.store.transaction import Query, Rows, Steps, Transaction
@@ -122,7 +123,11 @@ TELL = f"select pg_notify('{BROADCAST}', note) from unnest(%(notes)s::text[]) no
 
 JOIN = f"insert into rota.broker_consumer (id, until) values (%(me)s, {_NOW} + make_interval(secs => %(lease)s))"
 
-LISTENING = f"select pg_advisory_lock({_LISTENER}, uuid_hash(%s::uuid))"
+
+def listening(consumer: str) -> str:
+    """The statement by which a session shows that it listens for a consumer."""
+    return f"select pg_advisory_lock({_LISTENER}, uuid_hash('{UUID(consumer)}'))"
+
 
 ANNOUNCE = f"""
 with me as (

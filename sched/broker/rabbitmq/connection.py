@@ -9,6 +9,7 @@ import asyncio
 import logging
 import ssl
 import uuid
+from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec
 
 import pika
@@ -17,6 +18,7 @@ from pika.adapters.asyncio_connection import AsyncioConnection
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.rabbitmq.limits import LimitReached, reached
 from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.watchdog import Watch
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -92,7 +94,21 @@ class Wire(AsyncioConnection):
         """The number of its host in the URL."""
         self.id = uuid.uuid4()
         self._aborted = False
+        self.watch: Watch | None = None
         super().__init__(parameters, custom_ioloop=self._loop, **callbacks)
+
+    def expect_heartbeats(self, name: str, seconds: float) -> None:
+        """Lets the watchdog drop the connection if nothing arrives for longer than the time between two heartbeats."""
+        cut = partial(self.abort, "the broker's heartbeats are missing")
+        self.watch = watch = Watch(f"connection '{name}' to RabbitMQ", None, cut, self._loop, seconds)
+        self.lost.add_done_callback(lambda _: watch.heard())
+        watch.waits()
+
+    def _on_data_available(self, data_in: bytes) -> None:
+        if self.watch is not None and not self.lost.done():
+            self.watch.heard()
+            self.watch.waits()
+        super()._on_data_available(data_in)
 
     def abort(self, reason: str) -> None:
         """Drops the socket without a handshake. `lost` is done soon after."""
@@ -166,6 +182,7 @@ async def _connect(address: BrokerAddress, name: str) -> Wire:
     except asyncio.CancelledError:
         await wire.shut()
         raise
+    wire.expect_heartbeats(name, address.heartbeat)
     return wire
 
 

@@ -15,8 +15,15 @@ if TYPE_CHECKING:
 
 NUMBER_MARGIN = 1_000_000_000
 """A repair continues this far above all known numbers. The lost part of the sequence cannot be longer."""
+READ_ONLY = {"read_only": True}
+"""The figures of `read_only_check`."""
 LATE_EVENT = 60.0
 """`rota doctor` warns if an event has waited for longer than this many seconds."""
+
+
+def read_only_check(text: str, remedy: str) -> Check:
+    """The check of a store that accepts no writes. It is the cause of what goes wrong with the members."""
+    return Check("store", "failed", f"{text}, so no job is stored or run", remedy, READ_ONLY)
 
 
 def clash_checks(clashes: Iterable[Clash]) -> list[Check]:

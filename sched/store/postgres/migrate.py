@@ -15,6 +15,7 @@ from rota.sched.base.errors import Unreachable
 from rota.sched.store.common.older_members import refuse_if_live
 from rota.sched.store.postgres import migrations, versions
 from rota.sched.store.postgres.connections import engines
+from rota.sched.store.postgres.connections.forbid_commit import begin_lent
 from rota.sched.store.postgres.connections.hosts import Hosts
 from rota.sched.store.postgres.connections.link import translate
 
@@ -55,8 +56,8 @@ def upgrade(url: str) -> str:
 
 def _upgrade(connection: sa.Connection) -> str:
     driver: Any = connection.connection.driver_connection
-    if driver.role:
-        driver.execute(driver.local_role())
+    if driver.prepare_threshold is None:  # behind a pooler
+        begin_lent(connection, driver)
     exists = connection.scalar(sa.text("select to_regclass('rota.migration')"))
     version = connection.scalar(sa.text(versions.VERSION)) if exists else None
     if version and version > versions.LATEST:  # the deployment went back to this release

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import psycopg
@@ -22,6 +23,7 @@ from rota.sched.store.postgres.connections.link import (
     day_is_missing,
     driving,
 )
+from rota.sched.store.postgres.connections.listener import Listener
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.connections.watch_ends import EndWatcher
 from rota.sched.store.postgres.create_history_days import make_history
@@ -249,6 +251,12 @@ class PostgresStore(Base):
             raise UsageError(f"store URL {shown(url)}: {expected}; {error}") from None
         self.masked_url = f"{scheme}://{mask(url).partition('://')[2]}"
         self._headroom = Headroom(self.link("headroom"))
+        self.listener = Listener(partial(AsyncLink, self._hosts, "listen"))
+
+    @property
+    def pooled(self) -> bool:
+        """Whether the latest connection has led to a pooler in transaction mode."""
+        return self._hosts.pooled
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
         return Link(self._hosts, purpose, seconds)

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
 from rota.sched.base.errors import NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.store.common.connection_limit import refusal_in, refused
 from sqlalchemy import exc
 
 if TYPE_CHECKING:
@@ -102,6 +103,8 @@ _MISSING = {1146, 1054}
 """MySQL's errors for a missing table and a missing column."""
 _READ_ONLY = {1792, 1836, 1874}
 """MySQL's errors for a transaction, a server and an InnoDB that are read-only."""
+_NO_CONNECTION = {2003, 2013}
+"""The drivers' errors for a server that cannot be reached, and for a connection that was lost."""
 _FORBIDDEN = 1290
 """MySQL's error for a statement that an option of the server forbids, such as `--read-only`."""
 
@@ -306,6 +309,8 @@ def translate(error: exc.DBAPIError) -> RotaError:
     code = _code(error)
     if code in _MISSING or text.startswith(("no such table", "no such column")):
         return NotMigrated(f"the store has no schema for this version of Rota ({text}): run `rota migrate`")
+    if error.statement is None and (reason := refusal_in(error.orig or error)):
+        return refused(reason)
     if _read_only(error):
         return Unreachable(
             f"the store is read-only: {text}; wait for the failover to end, or point ROTA_STORE at the primary"
@@ -324,7 +329,8 @@ def translate(error: exc.DBAPIError) -> RotaError:
 
 def is_outage(error: exc.DBAPIError) -> bool:
     """Whether an error of a handler's transaction was caused by an outage. A locked SQLite file is a store that is away."""
-    return error.connection_invalidated or _locked(error)
+    unconnected = error.statement is None and (_code(error) in _NO_CONNECTION or refusal_in(error.orig or error))
+    return error.connection_invalidated or _locked(error) or bool(unconnected)
 
 
 def is_contention(error: BaseException) -> bool:

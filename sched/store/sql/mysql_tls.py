@@ -6,6 +6,7 @@ text if the server has no TLS. So Rota takes the TLS options out of the URL, and
 
 from __future__ import annotations
 
+import asyncio
 import re
 import ssl
 from contextlib import closing
@@ -123,10 +124,11 @@ class Tls:
             return mode | ({"ssl": dict(self.files)} if self.files else {})
         if driver not in DRIVERS:
             return {}
+        if driver == "aiomysql":
+            context = {} if self.mode is Mode.DISABLED else {"ssl": self._context()}
+            return {**context, "async_creator_fn": _aiomysql(required=self.mode >= Mode.REQUIRED)}
         if self.mode is Mode.DISABLED:
             return {"ssl_disabled": True} if driver == "pymysql" else {}
-        if driver == "aiomysql":
-            return {"ssl": self._context(), "async_creator_fn": _aiomysql(required=self.mode >= Mode.REQUIRED)}
         return {} if self.mode is Mode.PREFERRED else {"ssl": self._context()}
 
     def _context(self) -> ssl.SSLContext:
@@ -181,7 +183,12 @@ def _aiomysql(*, required: bool) -> Any:
 
     async def connect(**options: Any) -> Connection:
         connection = Connection(**options)
-        await connection._connect()  # noqa: SLF001 - as `aiomysql.connect` does
+        try:
+            async with asyncio.timeout(connection.connect_timeout):  # aiomysql itself limits only the TCP handshake
+                await connection._connect()  # noqa: SLF001 - as `aiomysql.connect` does
+        except TimeoutError as error:
+            connection.close()
+            raise aiomysql.OperationalError(CR.CR_CONN_HOST_ERROR, "the login has timed out") from error
         return connection
 
     return connect

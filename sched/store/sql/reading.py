@@ -18,11 +18,12 @@ from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, STATES
-from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
+from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.common.overdue import LISTED
 from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.drivers import MYSQL
 from rota.sched.store.sql.large_args import brief
 from rota.sched.store.sql.migrate import missing_migrations
 from rota.sched.store.sql.overdue import EXPECTING
@@ -247,6 +248,11 @@ def status(store: Base) -> Steps[StatusView]:
     )
 
 
+_READ_ONLY = sa.text(
+    "show variables where variable_name in ('read_only', 'innodb_read_only', 'tx_read_only', 'transaction_read_only')"
+)
+
+
 @transaction()
 def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
     """Checks schema, history, handler names and numbers."""
@@ -254,6 +260,10 @@ def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list
     text = f"{store.masked_url}, {store.dialect}, schema {version}"
     if remedy := t.remedy_for(version):
         return [Check("store", "failed", f"{text}, which does not fit version {__version__}", remedy)]
+    if store.dialect in MYSQL and any(row[1] not in {"OFF", "0"} for row in (yield Query(_READ_ONLY))):
+        return [
+            read_only_check(f"{text}, is read-only", "put the primary into ROTA_STORE, or wait for the failover to end")
+        ]
     days = yield from _days(store)
     late = [day["day"] for day in days if day["late"]]
     text_ = f"{sum(day['rows'] for day in days)} ended runs of {len(days)} days are kept"

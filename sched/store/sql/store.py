@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from contextlib import contextmanager
-from functools import cached_property
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
@@ -59,6 +59,7 @@ from rota.sched.store.sql.link import (
     translated,
 )
 from rota.sched.store.sql.migrate import creation_sql, upgrade
+from rota.sched.store.sql.mysql_watch import ProcessList, watch
 from rota.sched.store.user_writes import Write
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
@@ -258,21 +259,29 @@ class SqlStore(Base):
         """The engine for the schema."""
         if self._url.query.get("mode") == "memory":  # the database ends with its last connection
             return self._prepared(self._create(sa.create_engine, self.engine_options(1)))
-        waiting = {"read_timeout": PATIENCE, "write_timeout": PATIENCE}  # PyMySQL would wait without end
-        with self._installed():
-            driver = self._address.for_driver(asyncio=False).get_driver_name()
-        return self._unpooled({"connect_args": waiting} if driver == "pymysql" else {})
+        return self._with_watchdog(self._unpooled(), "migrate")
 
     @cached_property
     def _link_engine(self) -> sa.Engine:
-        engine = self._unpooled({})
+        return self._with_watchdog(self._engine_with_deadline(), "link")
+
+    @cached_property
+    def _process_list(self) -> ProcessList:
+        return ProcessList(cache(self._engine_with_deadline))
+
+    def _engine_with_deadline(self) -> sa.Engine:
+        engine = self._unpooled()
         limit_connecting(engine)
         return engine
 
-    def _unpooled(self, more: dict[str, Any]) -> sa.Engine:
+    def _unpooled(self) -> sa.Engine:
         """An engine that keeps no connection, so that a forked child finds none of its parent's."""
         options = {key: value for key, value in self.engine_options(1).items() if not key.startswith(("pool", "max_"))}
-        return self._prepared(self._create(sa.create_engine, options | more | {"poolclass": sa.NullPool}))
+        return self._prepared(self._create(sa.create_engine, options | {"poolclass": sa.NullPool}))
+
+    def _with_watchdog(self, engine: sa.Engine, purpose: str) -> sa.Engine:
+        watch(engine, purpose, self._process_list)
+        return engine
 
     def link(self, purpose: str, seconds: float = PATIENCE) -> Link:
         del purpose
@@ -282,16 +291,14 @@ class SqlStore(Base):
         return AsyncLink(self.link(purpose, seconds))
 
     def engine(self, purpose: str, size: int) -> sa.Engine:
-        del purpose
-        engine = self._prepared(self._create(sa.create_engine, self._pool(size)))
+        engine = self._with_watchdog(self._prepared(self._create(sa.create_engine, self._pool(size))), purpose)
         if self.dialect == "sqlite":
             note_writers(engine)
         return engine
 
     def async_engine(self, purpose: str, size: int) -> AsyncEngine:
-        del purpose
         engine = self._create(create_async_engine, self._pool(size))
-        self._prepared(engine.sync_engine)
+        self._with_watchdog(self._prepared(engine.sync_engine), purpose)
         return engine
 
     def _pool(self, size: int) -> dict[str, Any]:

@@ -22,6 +22,7 @@ from rota.sched.base.errors import NotMigrated, Refused, Unreachable, UsageError
 from rota.sched.handlers.context import CURRENT
 from rota.sched.model.sql_text import SqlText
 from rota.sched.store import user_writes
+from rota.sched.store.common.connection_limit import refusal_in, refused
 from rota.sched.store.common.forbid_commit import causes, forbidden
 from rota.sched.store.postgres.connections.find_commit import ending
 from rota.workers.commits.transaction import HandlerTransaction
@@ -164,9 +165,19 @@ class DjangoTransaction(HandlerTransaction):
             self.database.run_and_clear_commit_hooks()
 
     def _begin(self) -> Work[None]:
-        self._check_store()
+        yield from self._pools.line.take_turn(self._attempt, self._connect_django, awaited=False)
         self._enter_block()
         self._connection = yield self.database.connection
+
+    def _connect_django(self) -> None:
+        """Raises Unreachable with `at_limit` if the database refuses the connection because it has too many."""
+        try:
+            self.database.ensure_connection()
+        except db.OperationalError as error:
+            if reason := refusal_in(error):
+                raise refused(reason) from error
+            raise
+        self._check_store()
 
     def _enter_block(self) -> None:
         """Enters Django's outermost atomic block. Inside it, Django itself refuses `commit()` and `rollback()`."""

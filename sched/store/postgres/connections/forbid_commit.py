@@ -82,15 +82,14 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
         used = issubclass(driver.cursor_factory, _Checking)
         driver.row_factory = tuple_row  # an earlier handler may have chosen another
         driver.cursor_factory = _AsyncCursor if is_async(connection) else _Cursor
-        begin = partial(_send, connection, driver, b"begin")
         try:
             if driver.proxied and _RESET not in connection.info:
                 connection.info[_RESET] = _restoring(driver)
             if driver.prepare_threshold is None:  # see `Hosts.examine`
-                begin = partial(_send, connection, driver, f"begin; {driver.local_role()}".encode())
+                begin = partial(begin_lent, connection, driver)
                 headroom.enter(connection, begin, partial(_send, connection, driver, b"rollback"))
             else:
-                begin()
+                _send(connection, driver, b"begin")
         except psycopg.OperationalError:
             if not used:
                 raise
@@ -99,6 +98,11 @@ def _begin(connection: sa.Connection, headroom: Headroom) -> Any:
             connection.begin()
         else:
             return driver
+
+
+def begin_lent(connection: sa.Connection, driver: Any) -> None:
+    """Begins a transaction behind a pooler."""
+    with_driver(connection, lambda _: driver.wait(driver.begin_lent(f"begin; {driver.local_role()}", queries=False)))
 
 
 def _restoring(driver: Any) -> bytes:

@@ -19,15 +19,19 @@ from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
+from weakref import WeakSet
 
 import psycopg
 from psycopg import errors, pq, sql
 from psycopg.conninfo import conninfo_to_dict
-from rota.sched.store.postgres.connections.own_session import keeps_its_session, process_of
+from rota.sched.store.postgres.connections.backends import IDENTIFY, Backend, Backends
+from rota.sched.store.postgres.connections.own_session import keeps_its_session, process_of, result_of
 from rota.sched.store.postgres.connections.waits import Connection
 from rota.sched.store.transaction import Work, run_now
+from rota.sched.watchdog import Watch
 
 if TYPE_CHECKING:
+    from psycopg.pq.abc import PGresult
     from rota.sched.store.postgres.connections.waits import AsyncConnection
 
 
@@ -70,6 +74,14 @@ class Hosts:
         self._surveyor: threading.Thread | None = None
         self._surveyed = -math.inf
         self._pooled_until = [-math.inf] * len(self.places)
+        self.pooled = False
+        """Whether the latest connection may share its session with other clients of a pooler."""
+        self.lenders = WeakSet[Any]()
+        """The links that can lend their connection to the watchdog."""
+        self._backends = [
+            Backends(partial(self._dial_for_check, host), partial(self._borrow, host))
+            for host in range(len(self.places))
+        ]
 
     def connect(
         self, kind: type[Connection | AsyncConnection], purpose: str, deadline: float = math.inf, **options: Any
@@ -83,7 +95,8 @@ class Hosts:
                 self._first = host
                 break
             try:
-                connection = yield from self._dial(kind, host, purpose, deadline, **options)
+                watch = Watch(f"connection 'rota {purpose}' to the store", self._backends[host])
+                connection = yield from self._dial(kind, host, purpose, deadline, watch=watch, **options)
             except psycopg.OperationalError as error:
                 if not self.several:
                     raise
@@ -104,17 +117,23 @@ class Hosts:
 
         Each connection through a proxy has to prove that it does not, because a pooler may take the proxy's place at any time.
         """
-        process = yield from process_of(connection)
-        if process == connection.info.backend_pid:
-            return
-        connection.proxied = True
-        if time.monotonic() >= self._pooled_until[connection.host]:
-            if (yield from self._try_session(connection, process)):
-                if connection.role:
-                    yield from process_of(connection, f"set role {connection.role}")
-                return
+        backend = Backend.of((yield from result_of(connection, IDENTIFY)))
+        connection.proxied = backend.process != connection.info.backend_pid
+        self.pooled = pooled = connection.proxied and not (yield from self._owns_session(connection, backend.process))
+        if pooled:
+            connection.prepare_threshold = None
+        else:
+            connection.watch.session = backend
+
+    def _owns_session(self, connection: Any, process: int) -> Work[bool]:
+        if time.monotonic() < self._pooled_until[connection.host]:
+            return False
+        if not (yield from self._try_session(connection, process)):
             self._pooled_until[connection.host] = time.monotonic() + POOLED_SECONDS
-        connection.prepare_threshold = None
+            return False
+        if connection.role:
+            yield from process_of(connection, f"set role {connection.role}")
+        return True
 
     def _try_session(self, connection: Any, process: int) -> Work[bool]:
         now = time.monotonic()
@@ -143,7 +162,7 @@ class Hosts:
         if self._follows:
             self._survey()
 
-    def _dial(
+    def _dial(  # noqa: PLR0913 - most are optional
         self,
         kind: type[Connection | AsyncConnection],
         host: int,
@@ -151,20 +170,30 @@ class Hosts:
         deadline: float,
         *,
         role: bool = True,
+        watch: Watch | None = None,
         **options: Any,
     ) -> Work[Any]:
         seconds = int(max(1, min(self._seconds, deadline - time.monotonic())))
         own: dict[str, Any] = {"application_name": f"rota {purpose}", "connect_timeout": seconds}
         merged: dict[str, Any] = self._options | self.places[host] | own | options
         connection = yield kind.connect(**merged)
-        connection.host = host
+        connection.host, connection.watch = host, watch
         if role and self._role is not None:
             connection.role = sql.Literal(self._role).as_string(connection)
-            (result,) = yield connection.wait(connection.ask(connection.session_role().encode()))
-            if result.error_message:
+            connection.deadline = time.monotonic() + seconds if watch is None else deadline
+            try:
+                yield from result_of(connection, connection.session_role())
+            except psycopg.Error as error:
                 yield connection.close()
-                raise psycopg.OperationalError(str(errors.error_from_result(result)))
+                raise psycopg.OperationalError(str(error) or "no answer in time") from error
         return connection
+
+    def _dial_for_check(self, host: int, deadline: float) -> Any:
+        """A former primary still knows its sessions, so the connection need not accept writes."""
+        return run_now(self._dial(Connection, host, "check", deadline, role=False, target_session_attrs="any"))
+
+    def _borrow(self, host: int, statements: bytes) -> list[PGresult] | None:
+        return next(filter(None, (link.lend(host, statements) for link in list(self.lenders))), None)
 
     def _is_left(self, host: int, opened: float, connection: psycopg.BaseConnection[Any]) -> bool:
         if self._left[host] > opened:

@@ -16,7 +16,10 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
+import re
 import selectors
+import threading
 import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -25,14 +28,17 @@ from psycopg import errors, generators
 from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.rows import tuple_row
 from rota.sched.base.errors import NotFound, NotMigrated, RotaError, StoreFault, Unreachable, UsageError
+from rota.sched.store.common.connection_limit import refusal_in, refused
 from rota.sched.store.postgres.connections.loaders import own_adapters
 from rota.sched.store.postgres.connections.session import Session
-from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, SilenceError
+from rota.sched.store.postgres.connections.waits import AsyncConnection, Connection, DeadlineError
 from rota.sched.store.postgres.create_history_days import make_days
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Work, run_awaited, run_now
+from rota.sched.watchdog import ANSWER_SECONDS
 
 if TYPE_CHECKING:
+    from psycopg.pq.abc import PGresult
     from rota.sched.store.postgres.connections.hosts import Hosts
     from rota.sched.store.transaction import Steps, Transaction
 
@@ -46,9 +52,10 @@ _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 # A read-only session is connected to a standby, or to a former primary. A new connection finds the current primary.
 _LOST = (psycopg.OperationalError, psycopg.InterfaceError, errors.ReadOnlySqlTransaction, OSError)
 _NOT_WRITTEN = (errors.ReadOnlySqlTransaction, errors.DiskFull)
-_LATE = (TimeoutError, SilenceError, errors.ConnectionTimeout, errors.QueryCanceled)
+_LATE = (TimeoutError, DeadlineError, errors.ConnectionTimeout, errors.QueryCanceled)
 _TEMPORARY = {"08", "25", "40", "53", "55", "57", "58"}
 """Classes of temporary SQLSTATEs: lost connections, standbys, lack of resources, shutdowns and timeouts."""
+_NO_PRIMARY = re.compile(r"session is read-only|server is in hot standby mode|Hot standby mode is disabled")
 
 
 def translate(error: Exception, *, sent: bool = False) -> RotaError:
@@ -65,9 +72,9 @@ def translate(error: Exception, *, sent: bool = False) -> RotaError:
         return UsageError(f"the store rejected a value: {_first_line(error)}")
     if not is_temporary(error):
         return StoreFault(f"the store rejected a statement: {type(error).__name__}: {_first_line(error)}; see its log")
-    unreachable = Unreachable(_outage(error))
+    unreachable = refused(reason) if (reason := refusal_in(error)) else Unreachable(_outage(error))
     unreachable.late = isinstance(error, _LATE)
-    unreachable.unknown = sent and not isinstance(error, _NOT_WRITTEN)
+    unreachable.unknown = sent and not (unreachable.at_limit or isinstance(error, _NOT_WRITTEN))
     return unreachable
 
 
@@ -82,9 +89,11 @@ def _outage(error: Exception) -> str:
     if isinstance(error, errors.ReadOnlySqlTransaction):
         hint = "does ROTA_STORE point to a standby, or is default_transaction_read_only set for its user or database?"
         return f"the store is read-only: {line}; {hint}"
+    if _NO_PRIMARY.search(str(error)):
+        return f"the store is a standby or read-only: {line}; wait for the failover to end, or add the primary to ROTA_STORE"
     if isinstance(error, errors.DiskFull):
         return f"the store cannot write: {line}; free some disk space"
-    if isinstance(error, (TimeoutError, SilenceError)):
+    if isinstance(error, (TimeoutError, DeadlineError)):
         return "the store does not answer: is its host overloaded, or does a commit wait for a standby?"
     return f"the store cannot be reached: {line}; is Postgres running, and is ROTA_STORE right?"
 
@@ -182,7 +191,10 @@ class _Link:
                     yield connection.execute("", prepare=False)
                 self._used_at, harmless = time.monotonic(), txn.again
                 return (yield from self._autocommit(connection, txn))
-            yield connection.execute(self._session.begin(txn), prepare=False)
+            if self._session.pooled:
+                yield connection.wait(connection.begin_lent(self._session.begin(txn).as_string()))
+            else:
+                yield connection.execute(self._session.begin(txn), prepare=False)
         except psycopg.OperationalError:
             # The connection may have been lost since its last use. Nothing has been written if the test or `begin` failed.
             if not kept or not harmless:
@@ -275,17 +287,41 @@ class Link(_Link):
 
     def __init__(self, hosts: Hosts, purpose: str, seconds: float = PATIENCE) -> None:
         super().__init__(hosts, purpose, seconds, Connection)
+        self._lock = threading.RLock()
+        """Only the watchdog competes for it."""
+        self._process = os.getpid()
+        hosts.lenders.add(self)
 
     def run(self, txn: Transaction[T]) -> T:
-        return run_now(self._transact(txn, min(txn.deadline, time.monotonic() + self._seconds)))
+        with self._lock:
+            return run_now(self._transact(txn, min(txn.deadline, time.monotonic() + self._seconds)))
 
     def connection(self) -> psycopg.Connection[Any]:
-        """The connection, opened if necessary."""
-        connection: psycopg.Connection[Any] = run_now(self._open())
+        """The connection, opened if necessary. From now on the caller may use it at any time, so the link does not lend it."""
+        self._hosts.lenders.discard(self)
+        with self._lock:
+            connection: psycopg.Connection[Any] = run_now(self._open())
         return connection
 
+    def lend(self, host: int, statements: bytes) -> list[PGresult] | None:
+        """Runs statements of the watchdog. Returns None unless the link has an idle connection to this host that answers."""
+        if self._process != os.getpid() or not self._lock.acquire(blocking=False):
+            return None
+        try:
+            if not self._kept or self._connection.host != host:
+                return None
+            self._connection.deadline = time.monotonic() + ANSWER_SECONDS
+            results: list[PGresult] = self._connection.wait(self._connection.ask(statements))
+        except (psycopg.Error, OSError):
+            run_now(self._drop())
+            return None
+        finally:
+            self._lock.release()
+        return results
+
     def close(self) -> None:
-        run_now(self._drop())
+        with self._lock:
+            run_now(self._drop())
 
 
 def driving(connection: Any, steps: Steps[T]) -> Work[T]:

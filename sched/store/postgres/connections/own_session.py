@@ -32,11 +32,16 @@ def process_of(connection: Any, before: str = "") -> Work[int]:
 
 
 def value_of(connection: Any, statements: str) -> Work[Any]:
-    """Runs statements that commit at once, and returns the first value of the last one."""
+    """The first value of `result_of`."""
+    return (yield from result_of(connection, statements)).get_value(0, 0)
+
+
+def result_of(connection: Any, statements: str) -> Work[Any]:
+    """Runs statements that commit at once, and returns the result of the last one."""
     last = (yield connection.wait(connection.ask(statements.encode())))[-1]
     if last.error_message:
         raise errors.error_from_result(last)
-    return last.get_value(0, 0)
+    return last
 
 
 def keeps_its_session(connection: Any, process: int, other: Any) -> Work[bool]:

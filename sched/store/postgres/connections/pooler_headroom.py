@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import Unreachable
 from rota.sched.store.common.forbid_commit import is_async, with_driver
-from rota.sched.store.transaction import Steps, transaction
+from rota.sched.store.transaction import ping
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -36,11 +36,6 @@ FUTILE = 6
 """After this many rollbacks without a successful probe, Rota assumes a pooler in session mode, where a rollback frees no connection."""
 CROWDED_SECONDS = 10.0
 """For this long after such a probe, the transactions of a process try one at a time."""
-
-
-@transaction()
-def _nothing() -> Steps[None]:
-    yield from ()
 
 
 class Headroom:
@@ -109,7 +104,7 @@ class Headroom:
         with self._lock:
             self._probe = None
         began = time.monotonic()
-        self._link.run(_nothing())
+        self._link.run(ping())
         self._given_way = 0
         self._fastest = min(self._fastest, time.monotonic() - began, 1.0)
 

@@ -118,6 +118,8 @@ def _pipeline(connection: sa.Connection, writes: Sequence[Write], first: int) ->
         if isinstance(error, Exception):
             raise WriteFailed(None) from error
         raise
+    finally:
+        driver.heard()
     if failed is not None:
         index, result = failed
         raise WriteFailed(first + index) from _wrapped(errors.error_from_result(result), writes[index].statement)
@@ -160,6 +162,7 @@ def _results(driver: Connection) -> Iterator[PGresult]:
                     yield result
             while not selector.select(POLL_SECONDS):
                 asked = driver.still_waiting(since, asked)
+            driver.heard()
             server.consume_input()
 
 

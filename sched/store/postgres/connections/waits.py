@@ -1,7 +1,8 @@
 """The connections that Rota opens, and how they wait for their server.
 
-A wait ends at a deadline, or when the process leaves the server for another host (`hosts.py`). It does not cancel the statement. A
-frozen server would not respond to that, and a commit that waits for a standby would then succeed without the standby.
+A wait ends at a deadline, when the watchdog finds the connection silent (`rota.sched.watchdog`), or when the process leaves the server
+for another host (`hosts.py`). It does not cancel the statement. A frozen server would not respond to that, and a commit that waits for
+a standby would then succeed without the standby.
 
 If someone else cancels such a commit, Postgres reports success with a warning, although a failover could still undo it. The connection
 then commits an empty record and waits for that, because a standby receives all records in order.
@@ -14,29 +15,33 @@ import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import psycopg
-from psycopg import generators, waiting
+from psycopg import errors, generators, waiting
 from psycopg.pq import ExecStatus, TransactionStatus
 from rota.sched.store.common.forbid_commit import forbidden
+from rota.sched.store.postgres.connections.backends import IDENTIFY, Backend
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
     from psycopg.pq.abc import PGresult
+    from rota.sched.watchdog import Watch
 
 T = TypeVar("T")
 
 SUSPECT_SECONDS = 1.0, 10.0
 """The shortest and the longest time between two surveys that one wait asks for. The time grows with the wait."""
 POLL_SECONDS = 0.1
+_WATCH_SECONDS = 0.25
+"""Only a wait that takes longer goes to the watchdog, so most processes never start its thread."""
 _EMPTY_RECORD = b"select pg_logical_emit_message(true, 'rota', '')"
 
 
-class SilenceError(psycopg.InterfaceError):
+class DeadlineError(psycopg.InterfaceError):
     """The server has not answered in time. The asyncio driver would report a TimeoutError as a closed connection."""
 
 
-class _LeftError(psycopg.OperationalError):
-    """The process has left the server of a connection."""
+class _LostError(psycopg.OperationalError):
+    """The connection is silent, or the process has left its server. A new connection may work."""
 
 
 class _Waiting(psycopg.BaseConnection[Any]):
@@ -54,6 +59,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
     """Whether only Rota may end the open transaction (`forbid_commit.py`)."""
     is_left: Callable[[psycopg.BaseConnection[Any]], bool] | None = None
     suspect: Callable[[], None] | None = None
+    watch: Watch | None = None
+    """None only for the short connections that examine a server, which have a deadline."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -85,15 +92,26 @@ class _Waiting(psycopg.BaseConnection[Any]):
         """Raises if a wait has to end. `asked` is its start, or the result of the last call."""
         now = time.monotonic()
         if now > self.deadline:
-            raise SilenceError
+            raise DeadlineError
+        if (watch := self.watch) is not None:
+            if why := watch.silent:
+                watch.give_up()
+                raise _LostError(f"the connection got no answer, and {why}")
+            if now - since >= _WATCH_SECONDS:
+                watch.waits()
         if self.suspect is None or now - since < SUSPECT_SECONDS[0]:
             return asked
         if self.left:
-            raise _LeftError("its server has stopped answering, and another host is the primary")
+            raise _LostError("its server has stopped answering, and another host is the primary")
         if now - asked < min(max(SUSPECT_SECONDS[0], (now - since) / 10), SUSPECT_SECONDS[1]):
             return asked
         self.suspect()
         return now
+
+    def heard(self) -> None:
+        """Ends the wait that `still_waiting` has noted."""
+        if self.watch is not None:
+            self.watch.heard()
 
     def _bounded(self, gen: Generator[Any, Any, T]) -> Generator[Any, Any, T]:
         """Wraps the driver's generator, which receives a false value several times a second while no data arrives."""
@@ -104,8 +122,13 @@ class _Waiting(psycopg.BaseConnection[Any]):
                 if not ready:
                     since = since or time.monotonic()
                     asked = self.still_waiting(since, asked or since)
+                elif since:
+                    self.heard()
         except StopIteration as done:
             value: T = done.value
+        finally:
+            if since:
+                self.heard()
         if self._cancelled_waits and self.pgconn.transaction_status == TransactionStatus.IDLE:
             self._cancelled_waits.clear()
             results = yield from self._bounded(self.ask(_EMPTY_RECORD))
@@ -136,6 +159,20 @@ class _Waiting(psycopg.BaseConnection[Any]):
                 return results
             raise
 
+    def begin_lent(self, begin: str, *, queries: bool = True) -> Generator[Any, Any, None]:
+        """Begins a transaction behind a pooler, and notes the backend that the pooler has lent. For `wait`.
+
+        queries: False if the transaction must not have had a query yet. Only then can a handler choose its isolation level.
+        """
+        assert self.watch is not None
+        self.watch.session = None
+        results = yield from self.ask(
+            (f"{begin}; {IDENTIFY}" if queries else f"begin; {IDENTIFY}; commit; {begin}").encode()
+        )
+        if results[-1].error_message:
+            raise errors.error_from_result(results[-1], encoding=self.info.encoding)
+        self.watch.session = Backend.of(results[-1 if queries else 1], lent=True)
+
     def notified(self, channel: str) -> Generator[Any, Any, None]:
         """Sends nothing, and ends when a channel has a notification. For `wait`."""
         while True:
@@ -152,7 +189,8 @@ class _Waiting(psycopg.BaseConnection[Any]):
         return self.pgconn.transaction_status != TransactionStatus.IDLE
 
     def _give_up(self, error: BaseException) -> None:
-        if isinstance(error, _LeftError) or (self.committing and not isinstance(error, Exception)):
+        self.heard()
+        if isinstance(error, _LostError) or (self.committing and not isinstance(error, Exception)):
             self.pgconn.finish()
 
 
@@ -179,6 +217,13 @@ class Connection(_Waiting, psycopg.Connection[Any]):
 
 class AsyncConnection(_Waiting, psycopg.AsyncConnection[Any]):
     """An asyncio connection."""
+
+    async def command(self, statements: str, deadline: float) -> None:
+        """Runs statements, or none for a ping. Unlike `execute`, it leaves notifications for `pgconn.notifies`."""
+        self.deadline = deadline
+        results = await self.wait(self.ask(statements.encode()))
+        if results[-1].error_message:
+            raise errors.error_from_result(results[-1], encoding=self.info.encoding)
 
     async def commit(self) -> None:
         if self._has_to("commit"):

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 import psycopg
 from psycopg import sql
+from rota.sched import watchdog
 from rota.sched.base.errors import RotaError
 from rota.sched.store.protocol import PATIENCE
 
@@ -107,7 +108,8 @@ class EndWatcher:
 
     def _serve(self, connection: psycopg.Connection[object], pokes: socket.socket) -> None:
         """Returns when no caller has come for a while. Nothing is watched then."""
-        watched, heard, busy_at = set[str](), list[str](), time.monotonic()
+        watched, heard = set[str](), list[str]()
+        busy_at = sent_at = time.monotonic()
         connection.add_notify_handler(lambda note: heard.append(note.channel))
         with selectors.DefaultSelector() as selector:
             selector.register(pokes, selectors.EVENT_READ)
@@ -115,8 +117,9 @@ class EndWatcher:
             while True:
                 with self._lock:
                     wanted = set(islice(self._callers, MOST_JOBS))
-                if wanted != watched:
-                    connection.deadline = time.monotonic() + PATIENCE  # type: ignore[attr-defined]
+                if wanted != watched or (wanted and time.monotonic() >= sent_at + watchdog.PING_SECONDS):
+                    sent_at = time.monotonic()  # without changes, the empty statement is a ping
+                    connection.deadline = sent_at + PATIENCE  # type: ignore[attr-defined]
                     changes = [*_each(_FORGET, watched - wanted), *_each(_WATCH, wanted - watched)]
                     connection.execute(sql.SQL("; ").join(changes), prepare=False)
                 busy_at = time.monotonic() if wanted or watched else busy_at
@@ -126,7 +129,7 @@ class EndWatcher:
                 watched, heard[:] = wanted, []
                 if not wanted and time.monotonic() >= busy_at + self._linger:
                     return
-                for ready, _ in selector.select(None if wanted else self._linger):
+                for ready, _ in selector.select(watchdog.PING_SECONDS if wanted else self._linger):
                     pokes.recv(4096) if ready.fileobj is pokes else connection.pgconn.consume_input()
 
     def _tell(self, jobs: Iterable[str]) -> None:

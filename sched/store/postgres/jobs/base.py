@@ -10,11 +10,13 @@ from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 if TYPE_CHECKING:
     from rota.sched.store.postgres.connections.link import AsyncLink
+    from rota.sched.store.postgres.connections.listener import Listener
 
 
 class Base(FullStore):
     """The Postgres store as its parts see it."""
 
+    listener: Listener
     listening = False
     """Whether notifications arrive."""
     schedulers: dict[int, SchedulerState]
@@ -22,6 +24,10 @@ class Base(FullStore):
 
     def scheduler(self, member: int) -> SchedulerState:
         return self.schedulers.setdefault(member, SchedulerState(member))
+
+    @property
+    @abstractmethod
+    def pooled(self) -> bool: ...
 
     @abstractmethod
     def async_link(self, purpose: str) -> AsyncLink: ...

@@ -10,10 +10,10 @@ import asyncio
 import logging
 import re
 import time
-from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NoReturn
 
+from rota.sched.store.postgres.connections.listener import AGAIN_SECONDS, Subscription
 from rota.sched.store.postgres.fragments import CANCEL_NOTE, NEEDS_NOTE, SLOT_NOTE, WAKE_CHANNEL
 from rota.sched.store.protocol import PATIENCE
 
@@ -21,37 +21,31 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rota.sched.store.postgres.connections.link import AsyncLink
-    from rota.sched.store.postgres.connections.waits import AsyncConnection
     from rota.sched.store.postgres.jobs.base import Base
 
 log = logging.getLogger(__name__)
 
-AGAIN_SECONDS = 1.0
-"""The pause before a new connection."""
 PROBE_SECONDS = 0.12
 """Behind a pooler, the pause between two looks for commits."""
 
 
 async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
+    def hearing(now: bool) -> None:  # noqa: FBT001 - as `Subscription` calls it
+        store.listening = now
+        if now:
+            _hear(store, "0", wake, cancelled)  # earlier notifications were missed
+
     link = store.async_link("listen")
     while True:
+        await store.listener.listen(
+            Subscription([WAKE_CHANNEL], lambda note: _hear(store, note, wake, cancelled), hearing)
+        )
+        log.info("the store is behind a pooler, so schedulers get no notifications, and poll for due jobs")
         try:
-            connection = await link.connection()
-            if link.pooled:
-                log.info("the store is behind a pooler, so schedulers get no notifications, and poll for due jobs")
-                await _follow_commits(store, link, wake)
-            connection.deadline = time.monotonic() + PATIENCE
-            await connection.execute(f"listen {WAKE_CHANNEL}")
-            store.listening = True
-            _hear(store, "0", wake, cancelled)  # earlier notifications were missed
-            await hear_all(connection, lambda note: _hear(store, note, wake, cancelled))
-        except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
-            log.warning(
-                "lost the notifications of the store: %s; schedulers poll for due jobs once a second until they are back",
-                error,
-            )
+            await _follow_commits(store, link, wake)
+        except Exception as error:  # noqa: BLE001 - the scheduler works without this
+            log.warning("cannot look for commits, so schedulers poll for due jobs once a second: %s", error)
         finally:
-            store.listening = False
             await link.close()
         await asyncio.sleep(AGAIN_SECONDS)
 
@@ -91,23 +85,3 @@ def _hear(store: Base, note: str, wake: Callable[[], None], cancelled: Callable[
         if note.isdecimal():
             scheduler.lower(datetime.fromtimestamp(int(note), UTC))
     wake()
-
-
-async def hear_all(connection: AsyncConnection, hear: Callable[[str], None]) -> None:
-    """Calls `hear` for each notification, until the process leaves the server for another host.
-
-    The driver's own iterator would wake up ten times a second.
-    """
-    loop, readable, socket = asyncio.get_running_loop(), asyncio.Event(), connection.fileno()
-    loop.add_reader(socket, readable.set)
-    try:
-        while not connection.left:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(AGAIN_SECONDS if connection.is_left else None):
-                    await readable.wait()
-            readable.clear()
-            connection.pgconn.consume_input()
-            while note := connection.pgconn.notifies():
-                hear(note.extra.decode(connection.info.encoding))
-    finally:
-        loop.remove_reader(socket)

@@ -9,6 +9,7 @@ from rota.sched.base.version import __version__
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.postgres.reading.lists import past_days
+from rota.sched.store.postgres.reading.server_checks import connection_check, unwritable
 from rota.sched.store.postgres.upkeep.events import event_view
 from rota.sched.store.postgres.versions import LATEST, mismatch
 from rota.sched.store.status import late_days
@@ -139,11 +140,12 @@ where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not reli
 
 @transaction()
 def checkup(store: Base, seen: int = 0, *, renumber: bool = False) -> Steps[list[Check]]:
-    """Checks schema, history, publications, bloat, snapshots, ids, handler names and numbers."""
+    """Checks schema, connections, history, publications, bloat, snapshots, ids, handler names and numbers."""
     schema = yield from _schema(store.masked_url)
     if schema.state == "failed":
         return [schema]  # the other statements may not work with this schema
-    checks = [schema, *(yield from search_path_checks()), *(yield from _history())]
+    checks = [schema, (yield from connection_check(pooled=store.pooled))]
+    checks += [*(yield from search_path_checks()), *(yield from _history())]
     checks += [*(yield from _publications()), *(yield from _bloat())]
     checks += [id_check(*row) for row in (yield Query(COUNTERS))]
     checks += [event_check((yield from event_view())), *clash_checks((yield from store.clashes()))]
@@ -156,6 +158,8 @@ def _schema(url: str) -> Steps[Check]:
     if found := mismatch(schema):
         reason, remedy = found
         return Check("store", "failed", f"{text}, which is {reason}", remedy)
+    if found_check := (yield from unwritable(text)):
+        return found_check
     if schema < LATEST:
         return Check("store", "warning", f"{text}, but version {__version__} has schema {LATEST}", "run `rota migrate`")
     return Check("store", "ok", text)

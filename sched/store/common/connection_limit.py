@@ -1,0 +1,33 @@
+"""The error for a store that refuses a connection because it has too many."""
+
+from __future__ import annotations
+
+import re
+
+from rota.sched import watchdog
+from rota.sched.base.errors import Unreachable
+from rota.sched.base.stalls import CONNECTION_LIMIT
+
+_TOO_MANY = re.compile(
+    r"too many (clients|connections)|connection slots are reserved|no more connections allowed|max ?client|max_user_connections",
+    re.IGNORECASE,
+)
+"""The words of Postgres, PgBouncer, Supavisor, MariaDB and MySQL. libpq gives a failed login no SQLSTATE."""
+
+
+def refusal_in(error: BaseException) -> str | None:
+    """The server's words, if the error of a login says that the server has too many connections."""
+    if getattr(error, "pgresult", None) is not None:  # the error of a statement, which may quote any text
+        return None
+    line = next((each for each in str(error).splitlines() if _TOO_MANY.search(each)), None)
+    return line and line.rpartition("FATAL:")[2].strip()
+
+
+def refused(reason: str) -> Unreachable:
+    """Notes the refusal for the status, and returns its error. `reason` has the server's words."""
+    watchdog.report(CONNECTION_LIMIT, reason)
+    error = Unreachable(
+        f"the store is out of connections: {reason}; raise its limit of connections, or run fewer processes, or use a pooler"
+    )
+    error.at_limit = True
+    return error

@@ -1,0 +1,155 @@
+"""Lets the parts of a scheduler or worker share one connection while they have little to do.
+
+Small Postgres servers allow 20 connections, and a member has several parts that use the store: claims, begins, ends, and the broker
+in the store. Under load they have to work side by side. So a part opens a connection of its own when it gets busy, or when another
+part holds it up, and closes it after BUSY_SECONDS without either. If the server refuses that connection, the part keeps sharing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, TypeVar
+
+from rota.sched import watchdog
+from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.store.protocol import PATIENCE
+from rota.sched.store.shared_links import still_waiting
+from rota.sched.store.transaction import ping
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from rota.sched.store.protocol import AsyncLink, Store
+    from rota.sched.store.transaction import Transaction
+
+T = TypeVar("T")
+
+BUSY_RATE = 15
+"""A part is busy if it runs this many transactions within a second."""
+TURN_SECONDS = 0.05
+"""A part is held up if it waits this long for the shared connection."""
+BUSY_SECONDS = 10.0
+REFUSED_SECONDS = 2.0
+"""The pause before a part asks again for a connection that the server has refused."""
+
+
+class MemberLinks:
+    """The links of a member's event loop. `kind` names the shared connection."""
+
+    def __init__(self, store: Store, kind: str) -> None:
+        self.store = store
+        self._shared = store.async_link(kind)
+        self._turn = asyncio.Lock()
+        self._used_at = time.monotonic()
+        self.parts: list[_Part] = []
+
+    def link(self, purpose: str) -> AsyncLink:
+        """A link for a part. Its transactions run one after the other."""
+        self.parts.append(part := _Part(self, self.store.async_link(purpose)))
+        return part
+
+    @property
+    def most(self) -> int:
+        """The connections of the member if all parts are busy, with those for heartbeats and notifications."""
+        return len(self.parts) + 3
+
+    @asynccontextmanager
+    async def tended(self) -> AsyncIterator[None]:
+        """Pings the shared connection and closes idle ones during the block. Closes all at its end."""
+        tending = asyncio.create_task(self._tend())
+        try:
+            yield
+        finally:
+            tending.cancel()
+            await asyncio.wait([tending])
+            for each in (*self.parts, self._shared):
+                await each.close()
+
+    async def _tend(self) -> None:
+        with watchdog.on_silence(alarm := asyncio.Event()):
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(watchdog.PING_SECONDS):
+                        await alarm.wait()
+                due = alarm.is_set() or time.monotonic() - self._used_at >= watchdog.PING_SECONDS
+                alarm.clear()
+                for part in self.parts:
+                    await part.close_if_idle()
+                if due and await self.take_turn(0.0):
+                    with suppress(RotaError):  # the parts report an outage
+                        await self.run_in_turn(ping())
+
+    async def take_turn(self, seconds: float) -> bool:
+        """Reserves the shared connection for `run_in_turn`. Returns False if it does not get free in time."""
+        return await _acquire(self._turn, seconds)
+
+    async def run_in_turn(self, txn: Transaction[T]) -> T:
+        self._used_at = time.monotonic()
+        try:
+            return await self._shared.run(txn)
+        finally:
+            self._turn.release()
+
+
+class _Part:
+    """The link of one part."""
+
+    def __init__(self, links: MemberLinks, own: AsyncLink) -> None:
+        self._links, self._own = links, own
+        self._order = asyncio.Lock()
+        self._busy_until = self._refused_until = self._counted_since = 0.0
+        self._count = 0
+
+    async def run(self, txn: Transaction[T]) -> T:
+        if self._order.locked():
+            txn = replace(txn, deadline=min(txn.deadline, time.monotonic() + PATIENCE))
+        if not await _acquire(self._order, PATIENCE):
+            raise still_waiting()
+        try:
+            return await self._run(txn)
+        finally:
+            self._order.release()
+
+    async def _run(self, txn: Transaction[T]) -> T:
+        links, began = self._links, time.monotonic()
+        self._note_transaction(began)
+        while (now := time.monotonic()) < began + PATIENCE:
+            if self._refused_until <= now < self._busy_until:
+                try:
+                    return await self._own.run(txn)
+                except Unreachable as error:
+                    if not error.at_limit:
+                        raise
+                    self._refused_until = time.monotonic() + REFUSED_SECONDS
+            elif await links.take_turn(max(TURN_SECONDS, self._refused_until - now)):
+                return await links.run_in_turn(txn)
+            else:
+                self._busy_until = time.monotonic() + BUSY_SECONDS
+        raise still_waiting()
+
+    def _note_transaction(self, now: float) -> None:
+        if now - self._counted_since >= 1.0:
+            self._counted_since, self._count = now, 0
+        self._count += 1
+        if self._count >= BUSY_RATE:
+            self._busy_until = now + BUSY_SECONDS
+
+    async def close_if_idle(self) -> None:
+        if time.monotonic() >= self._busy_until and not self._order.locked():
+            async with self._order:
+                await self._own.close()
+
+    async def close(self) -> None:
+        self._busy_until = 0.0
+        await self._own.close()
+
+
+async def _acquire(lock: asyncio.Lock, seconds: float) -> bool:
+    """Takes a lock, and returns False if that takes longer than `seconds`."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            return await lock.acquire()
+    return False

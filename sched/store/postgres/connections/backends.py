@@ -1,0 +1,99 @@
+"""Asks a Postgres server what its backends do, for the watchdog (`rota.sched.watchdog`).
+
+A backend is the server's process for a session. It works for its client unless it waits for that client. A role may see and end its
+own backends, so this needs no right. Behind a pooler in transaction mode, a backend belongs to a client only for one transaction.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import psycopg
+from psycopg import errors
+from rota.sched.base.errors import Unreachable
+from rota.sched.watchdog import ANSWER_SECONDS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from psycopg.pq.abc import PGresult
+
+IDENTIFY = "select pg_backend_pid(), extract(epoch from clock_timestamp())"
+_OWN_ROLE = "set local role none"
+"""Under another role, Postgres would hide the sessions of the role that has logged in."""
+
+
+class Backend(NamedTuple):
+    """The backend of a connection.
+
+    known_at: a time of the server at which the connection had it, in seconds since 1970. Others may have the same id later.
+    lent: a pooler has lent it for one transaction.
+    """
+
+    process: int
+    known_at: float
+    lent: bool = False
+
+    @classmethod
+    def of(cls, identified: PGresult, *, lent: bool = False) -> Backend:
+        """Reads the result of IDENTIFY."""
+        process, known_at = (identified.get_value(0, column) or b"" for column in (0, 1))
+        return cls(int(process), float(known_at), lent)
+
+    @property
+    def is_same(self) -> str:
+        """A condition for its row in pg_stat_activity. It is null if the server does not tell."""
+        return f"extract(epoch from {'xact_start' if self.lent else 'backend_start'}) <= {self.known_at + 0.001:f}"
+
+
+class Backends:
+    """The backends of one server.
+
+    dial: opens a connection by a deadline.
+    borrow: sends statements on an idle connection of this process, for a server that refuses a new one. Returns None if there is none.
+    """
+
+    def __init__(self, dial: Callable[[float], Any], borrow: Callable[[bytes], list[PGresult] | None]) -> None:
+        self._dial, self._borrow = dial, borrow
+
+    def working(self, sessions: Sequence[Backend | None]) -> list[bool]:
+        """A connection without a backend is not waiting for a pooler's turn: this question came later, and has had its turn."""
+        tests = [
+            f"""exists (select from pg_stat_activity where pid = {each.process:d} and ({each.is_same}) is not false
+              and coalesce(wait_event, '') not in ('ClientRead', 'ClientWrite'))"""
+            if each
+            else "false"
+            for each in sessions
+        ]
+        result = self._ask(f"select unnest(array[{', '.join(tests)}])")
+        return [result.get_value(row, 0) == b"t" for row in range(result.ntuples)]
+
+    def end(self, session: Backend) -> None:
+        own = f"pid = {session.process:d} and {session.is_same} and usename = session_user"
+        self._ask(f"select pg_terminate_backend(pid) from pg_stat_activity where {own}")
+
+    def _ask(self, statement: str) -> PGresult:
+        message = f"{_OWN_ROLE}; {statement}".encode()
+        try:
+            result = self._send(message)[-1]
+            if result.error_message:
+                raise errors.error_from_result(result)
+        except (psycopg.Error, OSError) as error:
+            unreachable = Unreachable(str(error).strip().partition("\n")[0] or "no answer in time")
+            unreachable.late = isinstance(error, errors.ConnectionTimeout)
+            raise unreachable from error
+        return result
+
+    def _send(self, message: bytes) -> list[PGresult]:
+        try:
+            connection = self._dial(time.monotonic() + ANSWER_SECONDS)
+        except psycopg.OperationalError as error:
+            if isinstance(error, errors.ConnectionTimeout) or (results := self._borrow(message)) is None:
+                raise
+            return results
+        with closing(connection):
+            connection.deadline = time.monotonic() + ANSWER_SECONDS
+            answer: list[PGresult] = connection.wait(connection.ask(message))
+            return answer

@@ -1,0 +1,130 @@
+"""The one connection on which a process receives its notifications.
+
+It pings the server, because a connection that only listens would never find out that it is silent (`rota.sched.watchdog`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rota.sched import watchdog
+from rota.sched.store.protocol import PATIENCE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rota.sched.store.postgres.connections.link import AsyncLink
+    from rota.sched.store.postgres.connections.waits import AsyncConnection
+
+log = logging.getLogger(__name__)
+
+AGAIN_SECONDS = 1.0
+"""The pause before a new connection."""
+_FORGET = "unlisten *; select pg_advisory_unlock_all()"
+
+
+@dataclass(frozen=True, eq=False)
+class Subscription:
+    """What a part of the process listens to.
+
+    hear: gets the payload of each notification.
+    hearing: gets True when notifications begin to arrive, and False when they stop. Some may have been missed in between.
+    then: a statement to run after LISTEN, which may take an advisory lock of the session.
+    """
+
+    channels: Sequence[str]
+    hear: Callable[[str], None]
+    hearing: Callable[[bool], None]
+    then: str = ""
+
+    @property
+    def statements(self) -> str:
+        return "; ".join([*(f'listen "{channel}"' for channel in self.channels), self.then])
+
+
+class Listener:
+    """Serves the subscriptions of one event loop. It has a connection only while there is one."""
+
+    def __init__(self, link: Callable[[], AsyncLink]) -> None:
+        self._link = link
+        self._subscriptions: list[Subscription] = []
+        self._task: asyncio.Task[None] | None = None
+        self._wake = asyncio.Event()
+
+    async def listen(self, subscription: Subscription) -> None:
+        """Runs until it is cancelled. Returns if the store is behind a pooler, where LISTEN succeeds but nothing arrives."""
+        self._subscriptions.append(subscription)
+        if self._task is None or self._task.done():
+            self._wake = asyncio.Event()
+            self._task = asyncio.create_task(self._run(), name="listener")
+        task = self._task
+        self._wake.set()
+        try:
+            await asyncio.wait([task])
+        finally:
+            self._subscriptions.remove(subscription)
+            self._wake.set()
+            subscription.hearing(False)
+            if not self._subscriptions:
+                self._task = None
+                task.cancel()
+                await asyncio.wait([task])
+
+    async def _run(self) -> None:
+        link, warned = self._link(), False
+        while True:
+            try:
+                connection = await link.connection()
+                if link.pooled:
+                    return
+                warned = False
+                await self._serve(connection)
+            except Exception as error:  # noqa: BLE001 - anyone with access to the database can send any text
+                if not warned:
+                    log.warning("lost the notifications of the store, and polling until they are back: %s", error)
+                warned = True
+            finally:
+                await link.close()
+            for each in self._subscriptions:
+                each.hearing(False)
+            await asyncio.sleep(AGAIN_SECONDS)
+
+    async def _serve(self, connection: AsyncConnection) -> None:
+        """Returns when the process leaves the server for another host."""
+        served, alarm = list[Subscription](), asyncio.Event()
+        with watchdog.on_silence(alarm), watchdog.on_silence(self._wake):
+            while not connection.left:
+                before, served = served, list(self._subscriptions)
+                changes = "" if served == before else "; ".join([_FORGET, *(each.statements for each in served)])
+                alarm.clear()
+                await connection.command(changes, time.monotonic() + PATIENCE)
+                for each in self._subscriptions if changes else ():
+                    each.hearing(each in served)
+                await self._receive(connection, lambda: alarm.is_set() or served != self._subscriptions)  # noqa: B023 - called at once
+
+    async def _receive(self, connection: AsyncConnection, interrupted: Callable[[], bool]) -> None:
+        """Passes on notifications until the next ping is due. The driver's own iterator would wake up ten times a second."""
+        loop, wake, socket = asyncio.get_running_loop(), self._wake, connection.fileno()
+        ping_at = loop.time() + (AGAIN_SECONDS if connection.is_left else watchdog.PING_SECONDS)
+        loop.add_reader(socket, wake.set)
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(ping_at):
+                    while not interrupted():
+                        wake.clear()
+                        connection.pgconn.consume_input()
+                        self._pass_on(connection)
+                        await wake.wait()
+        finally:
+            loop.remove_reader(socket)
+
+    def _pass_on(self, connection: AsyncConnection) -> None:
+        while note := connection.pgconn.notifies():
+            for each in self._subscriptions:
+                if note.relname.decode() in each.channels:
+                    each.hear(note.extra.decode(connection.info.encoding))

@@ -1,0 +1,86 @@
+"""Lets runs wait for a connection while the store refuses further ones. Ending the attempt would enter its handler again and again."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import Unreachable
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.store.transaction import Work
+    from rota.workers.attempts.attempt import Attempt
+
+LONGEST_WAIT = 300.0
+"""After this time, a run pauses without spending an attempt, and another worker may have more luck."""
+ASK_SECONDS = 0.25
+"""The pause between two requests of a line to the server."""
+_LOOK_SECONDS = 0.005, 0.1
+"""The pause between two looks of the first run in the line, and of those far behind it."""
+
+
+def may_wait(attempt: Attempt, since: float) -> bool:
+    """Whether an attempt that has waited for a connection since this time may go on waiting.
+
+    It keeps half of the time that was left for its work, because a timeout would spend the attempt.
+    """
+    left = math.inf if attempt.timeout is None else (attempt.started or attempt.began) + attempt.timeout - since
+    return time.monotonic() - since < min(LONGEST_WAIT, left / 2) and not (attempt.cancelled or attempt.lost)
+
+
+class Line:
+    """The runs that wait for one kind of connection, first come, first served. Threads and tasks can share it.
+
+    has_idle: whether a connection is free in this process, so that a try need not ask the server.
+    """
+
+    def __init__(self, has_idle: Callable[[], bool] = bool) -> None:
+        self._has_idle = has_idle
+        self._waiting: deque[object] = deque()
+        self._ask_at = 0.0
+        self._refusal = ""
+
+    def take_turn(self, attempt: Attempt, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+        """Returns the result of a call that needs a connection. Raises Unreachable if the attempt cannot wait any longer."""
+        since, ticket, in_line = time.monotonic(), object(), False
+        try:
+            while True:
+                if self._may_try(ticket) or _blocks_loop(awaited=awaited):
+                    try:
+                        return (yield call())
+                    except Unreachable as error:
+                        if not error.at_limit or _blocks_loop(awaited=awaited):
+                            raise
+                        self._refusal, self._ask_at = str(error), time.monotonic() + ASK_SECONDS
+                if not may_wait(attempt, since):
+                    raise Unreachable(
+                        f"it has waited {time.monotonic() - since:.0f} s in vain, because {self._refusal}"
+                    )
+                if not in_line:
+                    self._waiting.append(ticket)
+                    in_line = True
+                pause = min(_LOOK_SECONDS[0] * (1 + list(self._waiting).index(ticket)), _LOOK_SECONDS[1])
+                yield (asyncio.sleep if awaited else time.sleep)(pause)
+        finally:
+            if in_line:
+                self._waiting.remove(ticket)
+
+    def _may_try(self, ticket: object) -> bool:
+        try:
+            first = self._waiting[0]
+        except IndexError:
+            return True
+        return first is ticket and (self._has_idle() or time.monotonic() >= self._ask_at)
+
+
+def _blocks_loop(*, awaited: bool) -> bool:
+    """Whether a wait would block an event loop, whose tasks could then never give their connections back."""
+    try:
+        return not awaited and asyncio.get_running_loop() is not None
+    except RuntimeError:
+        return False
