@@ -1,6 +1,6 @@
-"""The previous release of Rota: the newest one whose commit CHANGELOG.md names.
+"""The releases of Rota whose commits CHANGELOG.md names. The newest one is the previous release.
 
-previous.py FOLDER    replaces the folder with the release's files
+previous.py FOLDER    replaces the folder with the files of the previous release
 """
 
 import re
@@ -14,17 +14,28 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 
 
-def unpack(folder: Path) -> None:
-    """Replaces the folder with the files of the release. Raises LookupError if this clone does not have them."""
-    named = re.search(r"^Commit `(\w+)`", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
-    if not named:
-        raise LookupError("CHANGELOG.md names no commit of a release")
+def commits() -> dict[str, str]:
+    """The commit of each release by its version, newest first."""
+    changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    return dict(re.findall(r"^## (\S+) .*\n+Commit `(\w+)`", changelog, re.MULTILINE))
+
+
+def newest() -> str:
+    """The version of the previous release."""
+    return next(iter(commits()))
+
+
+def unpack(folder: Path, version: str) -> None:
+    """Replaces the folder with the files of a release. Raises LookupError if this clone does not have them."""
+    commit = commits().get(version)
+    if not commit:
+        raise ValueError(f"CHANGELOG.md names no commit of release {version}")
     if not shutil.which("git"):
         raise LookupError("git is not installed")
-    command = ["git", "--git-dir=.git", "archive", named[1]]  # not the repository of a parent folder
+    command = ["git", "--git-dir=.git", "archive", commit]  # not the repository of a parent folder
     archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
-        raise LookupError(f"this clone lacks the previous release, commit {named[1]}: try `git fetch --unshallow`")
+        raise LookupError(f"this clone lacks release {version}, commit {commit}: try `git fetch --unshallow`")
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     subprocess.run(["tar", "-x"], cwd=folder, input=archive.stdout, check=True)
@@ -42,6 +53,6 @@ def install(folder: Path) -> None:
 
 if __name__ == "__main__":
     try:
-        unpack(Path(sys.argv[1]))
+        unpack(Path(sys.argv[1]), newest())
     except LookupError as error:
         sys.exit(str(error))

@@ -1,4 +1,4 @@
-"""Upgrades (docs/guides/upgrading.md): from the previous release with a stop, and to a simulated next one without."""
+"""Upgrades (docs/guides/upgrading.md): from 0.3.0 with a stop, from the previous release without, and to a simulated next one."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 from app import app
-from rota import Client, Refused
+from rota import Client, Refused, __version__
 from rota.sched.store.postgres import versions as schema
 
 from tests import forks, previous, trust
@@ -26,6 +26,7 @@ HANDLERS = {"effect": {}, "aeffect": {}, "flaky_effect": {"times": 1}}
 SUCCEEDED = """
 select count(*) from rota.history h join rota.member m on m.id = h.owner where m.pid = %s and h.outcome = 'succeeded'
 """
+LIVE_VERSIONS = "select array_agg(version order by version) from rota.member where state = 'live'"
 TABLES = """
 select array_agg(oid::regclass::text) from pg_class
 where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition
@@ -33,11 +34,20 @@ where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not reli
 
 
 @pytest.fixture(scope="module")
-def release(tmp_path_factory):
+def previous_release(tmp_path_factory):
     """The folder of the previous release."""
-    folder = tmp_path_factory.mktemp("previous")
+    return install(previous.newest(), tmp_path_factory.mktemp("previous"))
+
+
+@pytest.fixture(scope="module")
+def old_release(tmp_path_factory):
+    """The folder of the last release from which an upgrade needs a stop."""
+    return install("0.3.0", tmp_path_factory.mktemp("old"))
+
+
+def install(version, folder):
     try:
-        previous.unpack(folder)
+        previous.unpack(folder, version)
     except LookupError as error:
         pytest.skip(str(error))
     previous.install(folder)
@@ -46,12 +56,24 @@ def release(tmp_path_factory):
 
 
 @pytest.fixture
-def old_fleet(release, services, empty_store_url, broker_url, tmp_path):
-    """A fleet without members, with the program and the schema of the previous release."""
+def previous_fleet(previous_release, services, empty_store_url, broker_url, tmp_path):
+    with fleet_of(previous_release, services, empty_store_url, broker_url, tmp_path) as fleet:
+        yield fleet
+
+
+@pytest.fixture
+def old_fleet(old_release, services, empty_store_url, broker_url, tmp_path):
+    with fleet_of(old_release, services, empty_store_url, broker_url, tmp_path) as fleet:
+        yield fleet
+
+
+@contextmanager
+def fleet_of(release, services, store, broker, logs):
+    """A fleet without members, with the program and the schema of a release."""
     program = (str(release / ".venv" / "bin" / "rota"),)
-    create_roles(empty_store_url, services.store)
-    migrate(program, empty_store_url)
-    with fleet_on(empty_store_url, broker_url, tmp_path) as fleet:
+    create_roles(store, services.store)
+    migrate(program, store)
+    with fleet_on(store, broker, logs) as fleet:
         fleet.program = program
         fleet.env["PYTHONPATH"] = str(next((release / "compose").rglob("app.py")).parent)
         assert fleet.value(schema.VERSION) == max(migrations(release))[:4]
@@ -102,9 +124,9 @@ def until_busy(fleet, *workers, runs=6):
     fleet.until("runs on each worker", lambda: all(fleet.value(SUCCEEDED, pid) >= goal for pid, goal in goals.items()))
 
 
-def start(fleet):
-    """Starts a scheduler and a worker, and waits until they have joined."""
-    members = fleet.start("scheduler"), fleet.start("worker")
+def start(fleet, kinds=("scheduler", "worker")):
+    """Starts a member of each kind, and waits until they have joined."""
+    members = [fleet.start(kind) for kind in kinds]
     fleet.until("the members", lambda: fleet.value("select count(*) from rota.member") >= len(fleet.members))
     return members
 
@@ -114,10 +136,39 @@ def stop(member):
     assert member.wait(BOUND) == 0
 
 
-def test_released_migrations_are_unchanged_and_members_of_that_release_refuse_the_later_ones(release):
-    old, new = migrations(release), migrations(ROOT)
+def test_released_migrations_are_unchanged_and_members_of_the_previous_release_accept_the_later_ones(previous_release):
+    old, new = migrations(previous_release), migrations(ROOT)
     assert [name for name in old if new.get(name) != old[name]] == []
-    assert {schema.series(name) for name in new.keys() - old.keys()} == {schema.series(max(old)) + 2}
+    assert {schema.series(name) for name in new.keys() - old.keys()} <= {schema.series(max(old)) + 1}
+    assert max(old)[:4] >= schema.STOP
+
+
+def test_migrations_before_the_stop_are_unchanged_and_members_of_that_release_refuse_the_later_ones(old_release):
+    old, new = migrations(old_release), migrations(ROOT)
+    assert [name for name in old if new.get(name) != old[name]] == []
+    assert min(schema.series(name) for name in new.keys() - old.keys()) == schema.series(max(old)) + 2
+
+
+def test_each_job_has_one_effect_while_members_of_the_previous_release_are_replaced_one_by_one(previous_fleet):
+    """In this order, each scheduler serves workers of both releases, alone and next to the other scheduler."""
+    fleet = previous_fleet
+    old_scheduler, first_worker, last_worker = start(fleet, ("scheduler", "worker", "worker"))
+    (old_version,) = set(fleet.value(LIVE_VERSIONS))
+    assert old_version != __version__
+    fleet.rota("submit", "noop", "--every", "1s", "--name", "tick")
+    with traffic(fleet):
+        until_busy(fleet, first_worker, last_worker)
+        fleet.program = (ROTA,)
+        assert migrate(fleet.program, fleet.store) == schema.LATEST
+        workers = [first_worker, last_worker]
+        for kind, old in (("worker", first_worker), ("scheduler", old_scheduler), ("worker", last_worker)):
+            (new,) = start(fleet, [kind])
+            until_busy(fleet, *workers, runs=3)
+            stop(old)
+            workers = [new if worker is old else worker for worker in workers]
+            until_busy(fleet, *workers)
+    assert fleet.value(LIVE_VERSIONS) == [__version__] * 3
+    assert [member for member in fleet.members if "rejected a statement" in fleet.log_of(member)] == []
 
 
 def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(old_fleet):
@@ -145,13 +196,13 @@ def test_each_job_has_one_effect_through_an_upgrade_with_a_stop(old_fleet):
 
 @pytest.mark.parametrize("kind", ["postgres", "sqlite", "mariadb"])
 def test_each_fact_moves_to_its_own_place_and_old_programs_can_store_none_in_the_former_one(
-    release, kind, request, tmp_path
+    old_release, kind, request, tmp_path
 ):
     fixture = {"postgres": "empty_store_url", "mariadb": "mariadb_url"}.get(kind)
     url = request.getfixturevalue(fixture) if fixture else f"sqlite:///{tmp_path}/jobs.db"
 
     def old(step):
-        done = forks.run([str(release / ".venv" / "bin" / "python"), moved_facts.__file__, step, url])
+        done = forks.run([str(old_release / ".venv" / "bin" / "python"), moved_facts.__file__, step, url])
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 
@@ -183,11 +234,11 @@ with Client.open(sys.argv[1]) as client:
 """
 
 
-def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(release, old_fleet):
+def test_a_batch_that_old_members_have_begun_ends_after_an_upgrade_with_a_stop(old_release, old_fleet):
     fleet = old_fleet
     members = start(fleet)
     slow, last = subprocess.check_output(
-        [release / ".venv/bin/python", "-P", "-c", SUBMIT_BATCH, fleet.store], text=True
+        [old_release / ".venv/bin/python", "-P", "-c", SUBMIT_BATCH, fleet.store], text=True
     ).split()
     with Client.open(fleet.store) as client:
         fleet.until("a member", lambda: fleet.value("select count(outcome) from rota.need") == 1)
