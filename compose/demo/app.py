@@ -49,6 +49,11 @@ def prepare(store_url: str) -> None:
         connection.execute(TABLES)
 
 
+def own_connection() -> psycopg.Connection[tuple[Any, ...]]:
+    """Connect to the store's database without Rota. `DEMO_RESOURCE` can name another way there."""
+    return psycopg.connect(os.environ.get("DEMO_RESOURCE") or os.environ["ROTA_STORE"], autocommit=True)
+
+
 def row(ctx: Context, key: str) -> dict[str, Any]:
     """Return the columns of an effect."""
     return {"key": key, "job": ctx.job_id, "tick": ctx.scheduled_for, "attempt": ctx.attempt, "fence": ctx.fence}
@@ -185,7 +190,7 @@ def poison(ctx: Context, key: str, *, fixed: bool = False) -> None:
 @app.handler
 def plain(ctx: Context, key: str, hold: float = 0.0) -> None:
     """Commit one row in a separate transaction, then hold on for `hold` seconds. A second execution duplicates the row."""
-    with psycopg.connect(os.environ["ROTA_STORE"], autocommit=True) as connection:
+    with own_connection() as connection:
         connection.execute(
             "insert into demo_plain (key, job, tick, attempt, fence) values (%(key)s, %(job)s, %(tick)s, %(attempt)s, %(fence)s)",
             row(ctx, key),
@@ -219,7 +224,7 @@ def careful_effect(ctx: Context, key: str, hold: float) -> None:
     Each attempt stores its fence in `demo_seen`. An attempt that finds a higher fence there completes without its effect.
     If this completion were accepted, the run would end and the later attempt's effect would be rejected and lost.
     """
-    with psycopg.connect(os.environ["ROTA_STORE"], autocommit=True) as resource:
+    with own_connection() as resource:
         resource.execute("insert into demo_seen values (%(job)s, %(tick)s, %(fence)s)", row(ctx, key))
         with ctx.transaction() as connection:
             time.sleep(hold)

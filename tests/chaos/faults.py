@@ -14,13 +14,14 @@ from typing import TYPE_CHECKING, Any
 import clocks
 import pika
 from pika.exceptions import AMQPError
-from plan import LEASE, QUEUES, Batch, Job
+from plan import LEASE, QUEUES, Batch, Job, Silence
 from rota.sched.broker import open_broker
 from rota.sched.broker.messages import Delivery, Outgoing, Publish
 from rota.sched.broker.topology import JOBS
 from rota.sched.broker.work import decode
 from rules import Rules
 from servers.small_disk import SmallDiskPostgres
+from silence import Silences
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -79,6 +80,7 @@ class Faults:
     def __init__(self, world: World, bait: Callable[[Batch], None], release: Callable[[], dict[str, str]]) -> None:
         self.world = world
         self.hits: list[Hit] = []
+        self.silences = Silences(world, bait)
         self._bait = bait
         self._release = release
 
@@ -224,6 +226,16 @@ class Faults:
         self._aim(hit, RUNNING)
         count = proxy.cut(after, None if every else fault.pick * 2 % 1, CUT_SECONDS)
         hit.what = f"cut {count} connections to {'Postgres' if store else 'the broker'} after {after} more bytes"
+
+    def _silence(self, fault: Fault, hit: Hit) -> None:
+        """The member stays reserved until work has resumed, because a kill or a deploy would end the silence for it."""
+        way = Silence.of(fault)
+        with self.world.crew.reserve(way.member, fault.pick) as member:
+            self._aim(hit, RUNNING_ON if way.member == "worker" else WAITING_OF, member.pid)
+            silenced = self.silences.run(member, way)
+        if not silenced.links:
+            hit.runs, hit.at = [], None
+        hit.what = f"{silenced.what}: {'overdue' if silenced.missing else 'resumed'} after {silenced.resumed:.1f} s"
 
     def _duplicate(self, fault: Fault, hit: Hit) -> None:
         def twice(channel: BlockingChannel, queue: str, messages: list[tuple[int, bytes]]) -> None:

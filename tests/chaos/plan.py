@@ -29,7 +29,7 @@ handlers take more than that."""
 HOLD = (0.5, 2.5)
 """Shortest and longest duration of slow handlers in seconds."""
 
-Lane = Literal["kills", "stalls", "servers", "wire", "rules"]
+Lane = Literal["kills", "stalls", "servers", "wire", "rules", "silences"]
 """Faults in the same lane run one after another. Faults in different lanes overlap."""
 Sender = Literal["api", "amqp"]
 
@@ -64,6 +64,7 @@ KINDS = {
     "cluster": Kind("servers", 6, {"careful_effect": 6}, earliest=QUEUES_OLD),
     "failover": Kind("servers", 4, {"slow_effect": 6, "effect": 6, "written_effect": 3, "awritten_effect": 3}),
     "cut": Kind("wire", 16, {"careful_effect": 4, **WRITERS}),
+    "silence": Kind("silences", 10, {"careful_effect": 4, **WRITERS}),
     "duplicate": Kind("wire", 8, {"effect": 30}),
     "delay": Kind("wire", 6, {"effect": 20}),
     "delete": Kind("rules", 20, {"effect": 10, "flaky_effect": 10, "careful_effect": 4}),
@@ -74,11 +75,14 @@ LOSING = ("delete", "rule")
 """The kinds in which the broker loses messages. With them, members reconcile after `RECONCILE` seconds. That would hide a message that
 Rota loses by itself, so these kinds are optional."""
 RECONCILE = 10.0
-USUAL = tuple(kind for kind in KINDS if kind not in {"cluster", "failover", *LOSING})
-"""The default kinds. `cluster` and `failover` are optional, because they install RabbitMQ 4 and Patroni, and run three nodes."""
+USUAL = tuple(kind for kind in KINDS if kind not in {"cluster", "failover", "silence", *LOSING})
+"""The default kinds. `cluster` and `failover` are optional, because they install RabbitMQ 4 and Patroni, and run three nodes.
+`silence` is optional, because it keeps kills, freezes and deploys away from its member until work has resumed."""
+SURVIVED = ("failover", "silence", *LOSING)
+"""The kinds that every member has to survive. In a run with no other kind, no job kills its worker, and any restart is a failure."""
 OF_RABBITMQ = ("broker", "cluster", *LOSING)
 """The kinds that do not exist with Postgres alone."""
-OF_ONE_SERVER = ("postgres", "disk_full", "cut")
+OF_ONE_SERVER = ("postgres", "disk_full", "cut", "silence")
 """The kinds that need a single Postgres, and so do not go with `failover`."""
 
 
@@ -125,6 +129,26 @@ class Fault:
 
 
 @dataclass(frozen=True)
+class Silence:
+    """The choices of a fault of the kind `silence`."""
+
+    member: str
+    """The kind of the member."""
+    store: bool
+    """Whether the connections lead to Postgres, and not to the broker."""
+    pick: float | None
+    """Selects one of the member's connections (0 to 1). `None` selects all."""
+    close_server: bool
+
+    @classmethod
+    def of(cls, fault: Fault) -> Silence:
+        """Draw the choices from the fault's `amount`."""
+        rng = random.Random(fault.amount)
+        member = rng.choice(("worker", "worker", "scheduler"))
+        return cls(member, rng.random() < 0.6, rng.choice((None, rng.random())), rng.random() < 0.5)
+
+
+@dataclass(frozen=True)
 class Plan:
     """All jobs and faults of a run, sorted by time."""
 
@@ -144,7 +168,7 @@ def draw(seed: int, seconds: float, jobs: int, kinds: tuple[str, ...]) -> Plan:
     return Plan(
         seed,
         seconds,
-        _batches(seed, seconds, jobs, failover="failover" in kinds or {*kinds} <= {*LOSING}),
+        _batches(seed, seconds, jobs, failover="failover" in kinds or {*kinds} <= {*SURVIVED}),
         tuple(sorted(faults, key=lambda fault: fault.at)),
     )
 
@@ -194,7 +218,7 @@ IN_FAILOVERS = {
     **{name: share for name, share in HANDLERS.items() if name not in {"plain", "careful_effect", "portioned_effect"}},
     "slow_effect": 8,
 }
-"""The same for failovers, and for `LOSING` alone. No handler kills its worker, so each restart counts, and none has a connection of its own to wait on."""
+"""The same for failovers, and for `SURVIVED` alone. No handler kills its worker, so each restart counts, and none has a connection of its own to wait on."""
 CANCELLED = 0.06
 """Share of the jobs that are cancelled."""
 EXPIRING = 0.04

@@ -1,6 +1,6 @@
-"""A TCP proxy that can cut its connections after a number of bytes, also in the middle of a message.
+"""A TCP proxy that can cut its connections after a number of bytes, also in the middle of a message, or silence them.
 
-The proxy runs an event loop in a thread of its own. Other threads may call `cut` and `held`.
+The proxy runs an event loop in a thread of its own. Other threads may call `cut`, `silence`, `reset` and `held`.
 """
 
 from __future__ import annotations
@@ -9,12 +9,13 @@ import asyncio
 import socket
 import struct
 import threading
+import time
 from collections import deque
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator
     from types import TracebackType
     from typing import Self
 
@@ -31,11 +32,25 @@ class Link:
         self.client = client
         self.server = server
         self.left: int | None = None
+        self.port: int = (client.get_extra_info("peername") or ("", 0))[1]
+        """The client's port."""
+        self.silent: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        """Done once the link is silent."""
+        self.used_at: float | None = None
+        """When the client began to wait on the silent link (monotonic). `None` while the client has not used it."""
+        self.closed_at: float | None = None
+        """When the client's side of the silent link ended (monotonic)."""
+        self._unanswered = False
 
     async def pump(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, flowing: asyncio.Event) -> None:
         """Forward one direction until it ends or the link is cut."""
         while data := await source.read(CHUNK):
             await flowing.wait()
+            if self.silent.done():
+                if target is self.server:
+                    self._use()
+                return
+            self._unanswered = target is self.server
             if self.left is not None:
                 data = data[: self.left]
                 self.left -= len(data)
@@ -44,7 +59,39 @@ class Link:
             if self.left == 0:
                 self.cut()
 
+    def silence(self, *, close_server: bool) -> None:
+        """Stop forwarding for good. A client that has sent the last bytes is already waiting for their answer."""
+        self.silent.set_result(None)
+        if self._unanswered:
+            self._use()
+        if close_server:
+            self.server.close()
+
+    async def swallow(self, from_client: asyncio.StreamReader, from_server: asyncio.StreamReader) -> None:
+        """Discard the bytes and the ends of both directions."""
+
+        async def client() -> None:
+            with suppress(OSError):
+                while await from_client.read(CHUNK):
+                    self._use()
+            self.closed_at = time.monotonic()
+
+        async def server() -> None:
+            with suppress(OSError):
+                while await from_server.read(CHUNK):
+                    pass
+
+        await asyncio.gather(client(), server())
+
+    def _use(self) -> None:
+        self.used_at = self.used_at or time.monotonic()
+
     def cut(self) -> None:
+        """Reset the connection, unless it is silent."""
+        if not self.silent.done():
+            self.reset()
+
+    def reset(self) -> None:
         """Reset both sides of the connection."""
         for writer in (self.client, self.server):
             with suppress(OSError):
@@ -62,6 +109,7 @@ class Proxy:
         self.port = 0
         self._targets = deque(targets)
         self._links: list[Link] = []
+        self._silent: list[Link] = []
         self._loop = asyncio.new_event_loop()
         self._flowing = asyncio.Event()
         self._flowing.set()
@@ -110,6 +158,33 @@ class Proxy:
         done.wait(seconds + BIND_SECONDS)
         return counts[0] if counts else 0
 
+    def silence(self, ports: Collection[int], pick: float | None, *, close_server: bool) -> list[Link]:
+        """Silence one or all of the connections from these ports, and return them. `pick` selects as in `cut`.
+
+        The client's side stays open, and gets no further byte. The server's side is closed with `close_server`. Otherwise it
+        stays open, too, even after the client has closed, as behind a NAT that has forgotten the connection.
+        """
+
+        async def order() -> list[Link]:
+            links = [
+                link
+                for link in self._links
+                if link.port in ports and not (link.silent.done() or link.client.is_closing())
+            ]
+            if pick is not None and links:
+                links = [links[int(pick * len(links))]]
+            for link in links:
+                link.silence(close_server=close_server)
+            self._silent += links
+            return links
+
+        return asyncio.run_coroutine_threadsafe(order(), self._loop).result(BIND_SECONDS)
+
+    def reset(self, links: list[Link]) -> None:
+        """End the silence of connections by resetting both sides."""
+        for link in links:
+            self._loop.call_soon_threadsafe(link.reset)
+
     @contextmanager
     def held(self) -> Iterator[None]:
         """Hold back all bytes and all ends of connections, as a network that drops packets does. They arrive afterwards."""
@@ -125,8 +200,8 @@ class Proxy:
         self._ready.set()
         await self._stop.wait()
         server.close()
-        for link in list(self._links):
-            link.cut()
+        for link in (*self._links, *self._silent):
+            link.reset()
         await asyncio.sleep(0.1)  # let the pumps end
 
     async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -140,15 +215,18 @@ class Proxy:
         self._links.append(link)
         try:
             pumps = [asyncio.ensure_future(link.pump(*way, self._flowing)) for way in ((reader, back), (there, writer))]
-            await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([*pumps, link.silent], return_when=asyncio.FIRST_COMPLETED)
             await self._flowing.wait()
             for pump in pumps:
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)
         finally:
             self._links.remove(link)
-            for each in (writer, back):
-                each.close()
+            if not link.silent.done():
+                for each in (writer, back):
+                    each.close()
+        if link.silent.done():
+            await link.swallow(reader, there)
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter] | None:
         for _ in range(len(self._targets)):

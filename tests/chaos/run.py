@@ -5,7 +5,7 @@
 The seed determines the jobs and the faults (plan.py). If a kind of fault has hit no run in flight, the run repeats it.
 After the last fault, the run waits until all jobs have ended, and compares the acknowledged jobs with their effects.
 The exit status is 1 if a job was lost or had its effect twice, if the last step of a batch ran early, or if a member exited unexpectedly.
-In these cases, the logs are kept.
+It is also 1 if work did not resume within 60 seconds after a silence. In these cases, the logs are kept.
 
 The last line of output is one JSON object. In addition to the demo's figures, it has:
 
@@ -21,8 +21,12 @@ The last line of output is one JSON object. In addition to the demo's figures, i
     stale_writes_rejected   rejected writes of attempts that had lost their run
     recovery_p50_s, _max_s  seconds from a fault to the first effect of a run that it hit, including the handler's time
     bad_exits               unexpected exits of members
-    restarts                members that exited by themselves. With only failover, delete and rule, any restart fails the run
+    restarts                members that exited by themselves. With only failover, silence, delete and rule, any restart fails the run
     failovers               for each way to lose the primary (failover.py), the seconds until promotion and until recovery
+    silent_connections      connections that were silenced (silence.py). Their members used silent_used of them, and the others were idle
+    silent_close_max_s      the longest time from the first use of a silent connection to its close
+    silence_resume_max_s    the longest time from a silence until work had resumed, including the handlers' time
+    silences_overdue        silences for which one of these times exceeded 60 seconds. They fail the run
 """
 
 from __future__ import annotations
@@ -50,7 +54,7 @@ from app import service  # noqa: E402
 from batches import Batches  # noqa: E402
 from faults import Faults  # noqa: E402
 from load import AmqpSender, ApiSender, Canceller, Command, retry_until_answered, schedules  # noqa: E402
-from plan import JOBS_PER_SECOND, KINDS, LOSING, OF_ONE_SERVER, OF_RABBITMQ, SHORTEST, USUAL, Plan, again, draw  # noqa: E402
+from plan import JOBS_PER_SECOND, KINDS, OF_ONE_SERVER, OF_RABBITMQ, SHORTEST, SURVIVED, USUAL, Plan, again, draw  # noqa: E402
 from progress import Progress  # noqa: E402
 from releases import Releases  # noqa: E402
 from rota import Client, Unreachable  # noqa: E402
@@ -158,6 +162,7 @@ class Run:
             self._thread(sender.run)
         self._thread(self.canceller.run)
         self._thread(self._watch_limit)
+        self._thread(self.faults.silences.watch)
         lanes = {kind.lane for kind in KINDS.values()}
         busy = [self._thread(self._feed), *(self._thread(self._lane, lane) for lane in lanes)]
         self._attend(busy)
@@ -231,6 +236,7 @@ class Run:
         self._reaches(lambda: self._redrive() and self.batches.settled(), SETTLE)
         self.batches.cancel_schedules()
         self._reaches(lambda: self._redrive() and self.accounts.settled(), SETTLE)
+        self._reaches(self.faults.silences.settled, SETTLE)  # the drain would close their connections
         if (paid := self._bonuses()) != 1:
             self.acks.errors.append(f"a declared schedule with max_runs=1 had {paid} effects")
 
@@ -317,6 +323,7 @@ class Run:
             "bad_exits": len(self.world.crew.bad_exits),
             "restarts": self.world.crew.restarts,
             **({"failovers": self.world.failovers.figures()} if self.world.failovers else {}),
+            **(self.faults.silences.figures() if "silence" in self.world.kinds else {}),
         }
 
     def _recoveries(self) -> list[tuple[float, str, str]]:
@@ -364,9 +371,9 @@ def main() -> int:
             run = Run(world, plan, progress)
             figures = run.go()
             over = figures["most_limited"] > (service.running or 0) or figures["most_changing"] > MOST
-            restarted = {*kinds} <= {"failover", *LOSING} and figures["restarts"]
+            restarted = {*kinds} <= {*SURVIVED} and figures["restarts"]
             bad = bool(restarted or figures["lost"] or figures["duplicate_effects"] or world.crew.bad_exits or over)
-            problems = run.batches.problems()
+            problems = [*run.batches.problems(), *run.faults.silences.problems()]
             bad = bad or bool(problems)
             world.keep_logs = bad or options.keep_logs
             if bad:

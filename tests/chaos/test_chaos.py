@@ -9,12 +9,15 @@ import pytest
 from batches import FAILURES
 from plan import SHORTEST, USUAL
 from servers import process as processes
+from silence import RESUME
 
 from tests.schedule import repeat
 
 RUN = Path(__file__).parent / "run.py"
 ROOT = RUN.parents[2]
 SEED = 1
+SILENT_SEED = 187
+"""Silences all connections of a worker to Postgres, then one of a scheduler to the broker. Only the second closes the server's side."""
 BOUND = 600  # seconds; an idle machine with two cores needs about 50
 
 
@@ -58,6 +61,18 @@ def test_chaos_loses_nothing_and_duplicates_nothing(chaos, seconds, alone):
     impossible = ("clock", "disk", *["broker"] * alone)
     assert set(figures["faults"]) >= {kind for kind in USUAL if not kind.startswith(impossible)}
     assert [kind for kind, counts in figures["faults"].items() if not counts["in_flight"]] == []
+
+
+@pytest.mark.parametrize("stack", ["", repeat("--postgres-alone"), repeat("--pooler")])
+def test_work_resumes_without_a_restart_after_connections_fall_silent(chaos, stack):
+    process = chaos("--seconds", str(SHORTEST), "--seed", str(SILENT_SEED), "--faults", "silence", *stack.split())
+    output, _ = process.communicate(timeout=BOUND)
+    assert process.returncode == 0, output
+    figures = json.loads(output.splitlines()[-1])
+    assert [name for name in ("lost", "duplicate_effects", "restarts", "silences_overdue") if figures[name]] == []
+    assert figures["faults"]["silence"]["in_flight"] > 0
+    assert figures["silent_used"] > 0
+    assert 0 < figures["silent_close_max_s"] <= RESUME
 
 
 def test_chaos_stops_cleanly_on_sigterm(chaos):

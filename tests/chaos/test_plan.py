@@ -1,5 +1,5 @@
 import pytest
-from plan import QUEUES_OLD, USUAL, draw
+from plan import QUEUES_OLD, USUAL, Silence, draw
 
 
 def test_equal_seeds_draw_equal_plans():
@@ -44,6 +44,13 @@ def test_some_jobs_are_cancelled_expire_or_kill_their_workers():
     assert sum(job.cancel is not None for job in jobs) > 20
     assert sum(job.expires is not None for job in jobs) > 10
     assert sum(job.handler == "poison" for job in jobs) == 2
+
+
+def test_silences_come_in_every_combination_and_no_job_kills_its_worker():
+    plan = draw(1, 2400, 500, ("silence",))
+    ways = {(way.member, way.store, way.pick is None, way.close_server) for way in map(Silence.of, plan.faults)}
+    assert len(ways) == 16
+    assert not [job for batch in plan.batches for job in batch.jobs if job.handler == "poison"]
 
 
 def test_five_minutes_have_ten_failovers_and_no_job_that_kills_its_worker():

@@ -1,9 +1,14 @@
 import contextlib
+import os
+import select
 import socket
 import threading
 
 import pytest
 from proxy import Proxy
+from silence import ports_of
+
+from tests.waiting import BOUND, until
 
 
 @pytest.fixture
@@ -59,6 +64,89 @@ def test_the_proxy_cuts_one_connection_and_leaves_the_others(echo):
         assert [answers(link) for link in links] == [True] * 3
         assert proxy.cut(0, 0.5, 0.1) == 1
         assert sorted(answers(link) for link in links) == [False, True, True]
+
+
+@pytest.fixture
+def wire():
+    """A proxy, and a function that connects through it and returns the client's and the server's socket."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, contextlib.ExitStack() as stack:
+        proxy = stack.enter_context(Proxy(listener.getsockname()[1]))
+
+        def connect():
+            client = stack.enter_context(socket.create_connection(("127.0.0.1", proxy.port), BOUND))
+            server = stack.enter_context(listener.accept()[0])
+            server.settimeout(BOUND)
+            for source, target in ((client, server), (server, client)):
+                source.sendall(b"hello")
+                assert target.recv(100) == b"hello"
+            return client, server
+
+        yield proxy, connect
+
+
+def port(link):
+    return link.getsockname()[1]
+
+
+def quiet(link, connect):
+    """Whether no byte and no close has arrived. A new connection first shows that the proxy has handled all earlier events."""
+    connect()
+    return not select.select([link], [], [], 0)[0]
+
+
+@pytest.mark.parametrize("close_server", [True, False])
+def test_no_byte_and_no_close_reaches_the_client_of_a_silent_connection(wire, close_server):
+    proxy, connect = wire
+    client, server = connect()
+    (link,) = proxy.silence({port(client)}, None, close_server=close_server)
+    if close_server:
+        assert server.recv(100) == b""
+    else:
+        server.sendall(b"lost")
+    server.close()
+    assert quiet(client, connect)
+    assert proxy.cut(0, None, 0.0) == 1  # only the new connection
+    assert link.used_at is None
+    client.sendall(b"anyone?")
+    until(lambda: link.used_at, "the use")
+    assert link.closed_at is None
+    client.shutdown(socket.SHUT_WR)
+    until(lambda: link.closed_at, "the close")
+    assert quiet(client, connect)
+
+
+def test_an_open_server_side_learns_nothing_of_the_client_until_a_reset(wire):
+    proxy, connect = wire
+    client, server = connect()
+    (link,) = proxy.silence({port(client)}, None, close_server=False)
+    client.sendall(b"lost")
+    client.close()
+    until(lambda: link.closed_at, "the close")
+    assert quiet(server, connect)
+    proxy.reset([link])
+    with pytest.raises(ConnectionResetError):
+        server.recv(100)
+
+
+def test_a_client_that_waits_for_an_answer_uses_its_silent_connection(wire):
+    proxy, connect = wire
+    client, server = connect()
+    client.sendall(b"question")
+    assert server.recv(100) == b"question"
+    (link,) = proxy.silence({port(client)}, None, close_server=False)
+    assert link.used_at
+
+
+def test_the_proxy_silences_one_or_all_connections_of_a_process(wire):
+    proxy, connect = wire
+    ports = [port(connect()[0]) for _ in range(3)]
+    assert ports_of(os.getpid(), proxy.port) == {*ports}
+    assert ports_of(os.getppid(), proxy.port) == set()
+    assert [link.port for link in proxy.silence(ports, 0.5, close_server=True)] == [ports[1]]
+    client, server = connect()
+    assert [link.port for link in proxy.silence(ports, None, close_server=True)] == [ports[0], ports[2]]
+    client.sendall(b"still here")
+    assert server.recv(100) == b"still here"
 
 
 def answers(link):

@@ -119,6 +119,9 @@ class World:
         stack.callback(self.crew.end)
         if {*LOSING} & {*self.kinds}:
             self.crew.env["ROTA_RECONCILE_AFTER"] = str(RECONCILE)
+        if "silence" in self.kinds:
+            # Rota cannot rescue a connection that a handler has opened by itself, so those bypass the proxy.
+            self.crew.env["DEMO_RESOURCE"] = self._behind_proxy
         self.crew.rota("migrate")
         self.crew.rota("access", "allow", "*", "change,redrive")
         prepare(own_url)
@@ -166,6 +169,7 @@ class World:
             stack.callback(pooler.destroy)
             pooler.start()
             port = pooler.port("pgbouncer")
+        self._behind_proxy = _through(self.postgres.url, port)
         self.store_proxy = stack.enter_context(Proxy(port))
         self.store_url = _through(self.postgres.url, self.store_proxy.port)
         return self.postgres.url
