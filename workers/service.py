@@ -24,6 +24,7 @@ from rota.sched.apps.several_apps import picker, queues_of, rows_of
 from rota.sched.base.errors import RotaError, StoreFault, Superseded, Unreachable, UsageError
 from rota.sched.base.weights import parse_queues
 from rota.sched.broker import name_of, open_broker
+from rota.sched.broker.choice import STORE
 from rota.sched.broker.topology import CONTROL
 from rota.sched.client import default
 from rota.sched.handlers.hooks import enter
@@ -484,7 +485,8 @@ class Worker:
         )
         self._stats.set("running", len(pipeline.running))
         self._stats.set("run_s", self._stats.run_seconds.copy())
-        self._stats.set("connections", self._links.most + self._pools.most)
+        listens = self._settings.broker == STORE
+        self._stats.set("connections", self._links.most + listens + self._pools.most)
         self._stats.set("held", self._consumer.held)
         if self._weights:
             self._stats.set("weights", self._weights)

@@ -307,7 +307,7 @@ class Scheduler:
             numbers_back=dispatcher is not None and dispatcher.numbers_back,
         )
         self._stats.set("queues", self._depths.figures())
-        self._stats.set("connections", self._links.most)
+        self._stats.set("connections", self._links.most + 1)  # and the one for notifications
         self._stats.set("parked", self._depths.parked)
         self._stats.set("unconfirmed", dispatcher.unconfirmed if dispatcher else 0)
         return self._stats.to_json()

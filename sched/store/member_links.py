@@ -53,8 +53,8 @@ class MemberLinks:
 
     @property
     def most(self) -> int:
-        """The connections of the member if all parts are busy, with those for heartbeats and notifications."""
-        return len(self.parts) + 3
+        """The connections of the member if all parts are busy: theirs, the shared one, and that of the heartbeats."""
+        return len(self.parts) + 2
 
     @asynccontextmanager
     async def tended(self) -> AsyncIterator[None]:

@@ -1,8 +1,9 @@
-"""TCP relays between members and servers. They can hold up all data, cut connections, or lose the answers to commits."""
+"""TCP relays between members and servers. They can hold up all data, cut or silence connections, or lose the answers to commits."""
 
 from __future__ import annotations
 
 import contextlib
+import re
 import select
 import socket
 import struct
@@ -113,6 +114,69 @@ class Connection:
         for each in (self.client, self.server):
             with contextlib.suppress(OSError):
                 each.shutdown(socket.SHUT_RDWR)
+
+
+class Silencer(Relay):
+    """Can lose single connections without telling their clients, as a proxy or a NAT does. New connections work."""
+
+    def __init__(self, url: str) -> None:
+        super().__init__(url)
+        self._connections: list[Silenceable] = []
+
+    def open(self, name: str = "") -> list[Silenceable]:
+        """The connections that work, and whose name has this text."""
+        return [each for each in self._connections if name in each.name and not (each.closed or each.silent)]
+
+    def silence(self, name: str = "", *, server_too: bool = False) -> list[Silenceable]:
+        """Silences the connections of `open`, and returns them. There has to be one."""
+        found = self.open(name)
+        assert found, f"no connection has the name {name!r}"
+        for each in found:
+            each.silence(server_too=server_too)
+        return found
+
+    def _connection(self, client: socket.socket) -> Connection:
+        self._connections.append(Silenceable(client, (self._server.hostname or "127.0.0.1", self._server.port or 0)))
+        return self._connections[-1]
+
+    def _pump(self, connection: Connection, source: socket.socket, step: Callable[[bytes], None]) -> None:
+        super()._pump(connection, source, step)
+        if source is connection.client:
+            connection.closed = True
+
+
+class Silenceable(Connection):
+    """`closed` says whether the client has closed its side."""
+
+    silent = closed = False
+    _greeting = b""
+
+    @property
+    def name(self) -> str:
+        """What the client has called itself in Postgres or RabbitMQ, such as `rota heartbeat`."""
+        found = re.search(rb"rota [a-z ]+", self._greeting)
+        return found[0].decode() if found else ""
+
+    def silence(self, *, server_too: bool = False) -> None:
+        """With `server_too`, the server's side stays open as well, and never learns of a close."""
+        self.silent = True
+        if not server_too:
+            with contextlib.suppress(OSError):
+                self.server.shutdown(socket.SHUT_RDWR)
+
+    def pass_on(self, data: bytes) -> None:
+        if len(self._greeting) < 1000:
+            self._greeting += data
+        if not self.silent:
+            super().pass_on(data)
+
+    def pass_back(self, data: bytes) -> None:
+        if not self.silent:
+            super().pass_back(data)
+
+    def end(self) -> None:
+        if not self.silent:
+            super().end()
 
 
 class LostCommits(Relay):
