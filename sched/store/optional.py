@@ -33,8 +33,12 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
 
 T = TypeVar("T")
+Binding = tuple[str, str]
+"""An exchange, and the key or pattern with which a mailbox listens to it."""
 
 _NO_SQL = "this store cannot share a transaction with your code: leave out ctx.transaction(), ctx.write and `connection`, or use an SQL store"
+_NO_MAIL = "this store has no mailboxes, which Celery's remote control and events need: use an SQL store"
+_NO_STARTS = "this store cannot note the start of a run, which Celery's worker needs: use an SQL store"
 _NO_BACKFILLS = "this store cannot backfill: submit a job for each missed tick"
 
 
@@ -232,6 +236,52 @@ class MemberFigures(Protocol):
         """The kind, host, pid and version of each live member."""
         view = yield from cast("Any", self).status().steps()
         return [(each["kind"], each["host"], each["pid"], each["version"]) for each in view.members]
+
+
+class Mailboxes(Protocol):
+    """Short-lived messages between the processes of another framework, such as Celery's commands, replies and events.
+
+    A mailbox lives until its lease ends, and takes its letters with it. A letter is delivered at most once.
+    """
+
+    def keep_mailbox(self, name: str, bindings: Sequence[Binding], seconds: float) -> Transaction[None]:
+        """Creates a mailbox or renews it, for `seconds` from now, and adds bindings to it. Deletes some mailboxes whose lease has ended."""
+        raise UsageError(_NO_MAIL)
+
+    def drop_mailbox(self, name: str) -> Transaction[None]:
+        """Deletes a mailbox with its letters."""
+        raise UsageError(_NO_MAIL)
+
+    def post(self, exchange: str, fits: Callable[[str], bool] | str, body: str, seconds: float) -> Transaction[int]:
+        """Puts a letter, which lasts for `seconds`, into live mailboxes. Returns their number.
+
+        fits: says for the key of each binding to `exchange` whether it gets the letter. Without an exchange, it is the name of one mailbox.
+        """
+        raise UsageError(_NO_MAIL)
+
+    def take_letters(self, names: Sequence[str], most: int) -> Transaction[list[tuple[str, str]]]:
+        """Deletes and returns the oldest letters of these mailboxes, in order, each as its mailbox and its body."""
+        raise UsageError(_NO_MAIL)
+
+    def count_letters(self, name: str) -> Transaction[int]:
+        """The number of letters in a mailbox."""
+        raise UsageError(_NO_MAIL)
+
+    def queue_length(self, queue: str) -> Transaction[int]:
+        """The number of due jobs and of runs in a queue that wait for their start. Delays and retries that lie ahead do not count."""
+        raise UsageError("this store cannot count one queue: use `rota status`")
+
+
+class Starts(Protocol):
+    """Tells the runs whose code has started from those that a worker has only begun ahead of time (`workers/hosted`)."""
+
+    def note_starts(self, starts: Sequence[tuple[RunKey, int]]) -> Transaction[None]:
+        """Stores that these attempts have started, each given by its run and its number. The store forgets that after the run's end."""
+        raise UsageError(_NO_STARTS)
+
+    def has_started(self, key: RunKey, attempt: int) -> Transaction[bool]:
+        """Whether the latest start that was noted for a run is that of this attempt."""
+        raise UsageError(_NO_STARTS)
 
 
 class SideEffects(Protocol):
