@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from rota.sched.apps.app import App
     from rota.sched.store.protocol import AsyncLink, Store
     from rota.sched.store.views import Row
+    from rota.workers.service import Worker
 
 WATCH_SECONDS = 0.5
 """The interval at which the live view and the check for changed code look again."""
@@ -103,7 +104,16 @@ def dev(app: str | None, queue: list[str] | None, **options: Any) -> None:
     else:
         settings = replace(found, store=found.store or _store_of(loaded), broker=found.broker or "local:")
         try:
-            changed = event_loop.run(_run(settings, loaded, before, prepare))
+            if launch := next((each.launch for each in loaded.apps if each.launch), None):
+                from rota.workers.hosted.host import Start  # noqa: PLC0415
+
+                with closing(open_store(settings.store)) as store:
+                    store.migrate()
+                main = partial(_run_in_bridge, before, output.scripted.get())
+                start = Start(settings, loaded.apps, found.chosen(os.environ, options), prepare, True, main)
+                changed = launch(start)[1]
+            else:
+                changed = event_loop.run(_run_here(settings, loaded, before, prepare))
         except KeyboardInterrupt:  # the second one: do not wait for threads
             end_at_once(130)
     if changed is not None:
@@ -159,10 +169,27 @@ def _own_store() -> str:
     return f"sqlite:///{folder / DEV_FILE}"
 
 
-async def _run(settings: Settings, app: App, before: Mapping[str, float], prepare: Callable[[], None]) -> str | None:
-    """Runs the members until a signal, or until the code changes. Returns the changed file."""
-    from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
+async def _run_here(
+    settings: Settings, app: App, before: Mapping[str, float], prepare: Callable[[], None]
+) -> str | None:
     from rota.workers.service import Worker  # noqa: PLC0415
+
+    return await _run(
+        before, settings, app, Worker(settings, app, prepare), stop_on_signals(drain=settings.drain_timeout)
+    )
+
+
+async def _run_in_bridge(before: Mapping[str, float], scripted: bool, *members: Any) -> str | None:  # noqa: FBT001 - for a partial
+    """With an app of Celery, its worker has the process of the command, and all else runs beside it."""
+    output.scripted.set(scripted)
+    return await _run(before, *members)
+
+
+async def _run(
+    before: Mapping[str, float], settings: Settings, app: App, worker: Worker, stop: asyncio.Event
+) -> str | None:
+    """Runs the members until `stop` is set, or until the code changes. Returns the changed file."""
+    from rota.sched.scheduler.service import Scheduler  # noqa: PLC0415
 
     default.use_store(settings.store)
     store = open_store(settings.store)
@@ -171,7 +198,6 @@ async def _run(settings: Settings, app: App, before: Mapping[str, float], prepar
         link = store.async_link("dev")
         if settings.broker.startswith("local:"):
             await recover(store, link, settings.lease)
-        stop, worker = stop_on_signals(drain=settings.drain_timeout), Worker(settings, app, prepare)
         await worker.announce(link)  # so that a job can be submitted as soon as the next line is printed
         await _apply(store, app, prune=f"{DEV_FOLDER}/{DEV_FILE}" in settings.store)
         place = _open_console(settings)

@@ -127,6 +127,11 @@ def worker(app: list[str] | None, queue: list[str] | None, **options: Any) -> No
 
     prepare = partial(_prepare, settings.log_level, as_json=output.scripted.get())
     loaded = _load(settings)
+    if launch := next((each.launch for each in loaded.apps if each.launch), None):
+        from rota.workers.hosted.host import Start  # noqa: PLC0415
+
+        chosen = settings.chosen(os.environ, options)
+        raise typer.Exit(launch(Start(settings, loaded.apps, chosen, prepare, output.scripted.get()))[0])
     settings = settings.with_defaults(loaded.defaults, os.environ, options)
     if settings.processes > 1 or settings.replaces_processes:
         queue_weights(loaded, settings)  # an error is reported once, and not by each process

@@ -143,6 +143,8 @@ class App:
         """Queues that a worker serves although no handler declares them. An adapter sets this, and `defaults`."""
         self.defaults: dict[str, object] = {}
         """Settings for a worker that neither an option nor a variable gives."""
+        self.launch: Callable[[Any], tuple[int, Any]] | None = None
+        """Starts the worker of another framework in place of Rota's, for a `Start` of `rota.workers.hosted.host`."""
 
     def _recipe(self, call: Call) -> tuple[Callable[..., Call], tuple[Any, ...]]:
         handler, own = self.handlers.get(call.handler), bool(self.store or self.submit_hooks)

@@ -48,7 +48,7 @@ class Part(NamedTuple):
 _POSTGRES, _SQL = "rota.sched.store.postgres.store", "rota.sched.store.sql.store"
 _MEMBER, _WORKER = "rota.sched.member.heartbeat", "rota.workers"
 _DJANGO, _TASKS, _SANDBOX = "rota.contrib.django.apps", "rota.contrib.django.tasks_api", "rota.testing"
-_CELERY = "rota.contrib.celery.adopt"
+_CELERY = "rota.contrib.celery.adoption"
 
 # fmt: off
 PARTS = (
@@ -130,14 +130,19 @@ PARTS = (
          "Each run gets a thread of its own for `sync_to_async`, and leaves no event loop behind in it."),
     Part("asgiref.sync:AsyncToSync", "executors", (_DJANGO, _SANDBOX),
          "In a sandbox, the test's thread serves the ORM's async methods, because only it sees the data of a `TestCase`."),
-    Part("celery.app.trace", "build_tracer(name,task,hostname,app) setup_worker_optimizations(app,hostname) task_has_custom(task,attr)", (_CELERY,),
-         "Celery's own tracer runs each task, so that its signals, hooks, canvas and results stay as they are."),
-    Part("celery._state", "_set_task_join_will_block(blocks) _get_active_apps get_current_app", (_CELERY,),
-         "As in Celery's pool, a task that waits for another one gets an error instead of a deadlock. A sender in any thread finds its app."),
+    Part("celery.app.trace", "build_tracer(name,task,app=) trace_task_ret(name,uuid,request,body,kind,encoding,app=) "
+         "setup_worker_optimizations(app) task_has_custom(task,attr)", (_CELERY,),
+         "Celery's own tracer runs a task in a sandbox, and does what is left of one that has committed before its death."),
+    Part("celery.worker.request:Request", "_already_revoked _already_cancelled on_reject", (_CELERY,),
+         "Rota wraps the callbacks of the pool, and has to know what Celery has made of the end of a task."),
+    Part("celery.worker.consumer.consumer:Consumer", "Blueprint", (_CELERY,),
+         "A transport cannot add a bootstep to the apps that use it, so Rota's is one of the default steps."),
+    Part("celery.worker.consumer.mingle:Mingle", "compatible_transports", (_CELERY,),
+         "Workers greet each other only on the transports that this set names."),
+    Part("celery._state", "_get_active_apps get_current_app", (_CELERY,),
+         "A sender in any thread finds its app."),
     Part("celery.canvas:group", "_apply_tasks(self,tasks)", (_CELERY,),
          "Rota wraps this method, to store the tasks of a group in batches. A transport cannot see where a group ends."),
-    Part("asyncio", "_get_running_loop _set_running_loop", (_CELERY,),
-         "The signals of Celery's worker come outside an event loop, in the thread of the tasks."),
     Part("sentry_sdk.scope:Scope",
          "fork(self) set_isolation_scope(scope) set_current_scope(scope) set_new_propagation_context(self) apply_to_event(self,event,hint)",
          (_WORKER, "sentry_sdk:get_isolation_scope"),

@@ -81,6 +81,8 @@ class Handler(Generic[P, R]):
         """A framework's hook for what belongs to a thread. With it, each run has a thread, also that of an async handler."""
         self.repeatable = True
         """An adapter sets this to False if a run has to die instead of starting again, after its worker was lost or stopped."""
+        self.hosted = False
+        """An adapter sets this if the worker of its framework runs the handler (`rota.workers.hosted`)."""
         self.hooks: list[Hook] = []
         """The hooks of the app around its runs."""
         self.is_async = inspect.iscoroutinefunction(called(function))

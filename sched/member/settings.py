@@ -175,12 +175,12 @@ class Settings:
         self, defaults: Mapping[str, Any], environ: Mapping[str, str], given: Mapping[str, Any]
     ) -> Settings:
         """Returns these settings with the defaults of an app, where neither a variable nor one of the `given` options has a value."""
-        unset = {
-            name: value
-            for name, value in defaults.items()
-            if given.get(name) is None and not environ.get(_variable(name))
-        }
+        unset = {name: value for name, value in defaults.items() if name not in self.chosen(environ, given)}
         return replace(self, **unset) if unset else self
+
+    def chosen(self, environ: Mapping[str, str], given: Mapping[str, Any]) -> set[str]:
+        """The settings for which a variable or one of the `given` options has a value."""
+        return {f.name for f in fields(self) if given.get(f.name) is not None or environ.get(_variable(f.name))}
 
     def need(self, *names: str) -> Settings:
         """Returns these settings. Raises UsageError unless all settings in `names` have a value."""

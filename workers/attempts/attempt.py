@@ -15,6 +15,7 @@ from rota.sched.model.states import SUSPECT_LOSSES
 from rota.workers.attempts.handover import NOTHING, Pending
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from contextvars import Context as Variables
 
     from rota.sched.base.ids import RunKey
@@ -87,6 +88,7 @@ class Attempt:
     unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     unreadable: why this worker cannot read the job's policy. It never runs the job with other rules.
+    provisional: returns the checkpoint that a block commits in place of the completion, because the run's host has work left after it.
     """
 
     delivered: DeliveredRun
@@ -119,6 +121,7 @@ class Attempt:
     warned: tuple[str, ...] = ()
     unsure: bool = False
     unreadable: str | None = None
+    provisional: Callable[[], str] | None = None
 
     def __post_init__(self) -> None:
         if self.run.policy is not None:
@@ -133,7 +136,7 @@ class Attempt:
         """Returns the arguments by name. Raises NoRetry if the run cannot start with them, and UnknownArgument if the run needs a newer worker."""
         if self.unreadable:
             raise UnknownArgument(self.unreadable)
-        if self.run.losses and not self.handler.repeatable:
+        if self.run.losses and not (self.handler.repeatable or self.handler.hosted):
             raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
         try:
             by_name = self.handler.schema["additionalProperties"] is False  # only `**more` shows the order
@@ -151,7 +154,9 @@ class Attempt:
         That is either the handler's choice or a precaution. Rota isolates a run that has blocked the event loop of an earlier
         worker, and a run that would be dead after one more lost worker.
         """
-        return bool(self.handler.isolate) or self.run.blocked or self.run.losses >= SUSPECT_LOSSES
+        return (
+            bool(self.handler.isolate) or self.handler.hosted or self.run.blocked or self.run.losses >= SUSPECT_LOSSES
+        )
 
     @property
     def in_loop(self) -> bool:

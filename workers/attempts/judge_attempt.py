@@ -30,6 +30,8 @@ FORGIVEN = 20
 """So many errors of a run may be the fault of a service. Later ones count as attempts, so that no run fails for ever."""
 DETAILS = "_rota_details"
 """An error can have a dict under this attribute, whose values the store keeps with it. The backend for `django.tasks` does so."""
+FOOTNOTE = "_rota_footnote"
+"""An error can have a line under this attribute, with which its stored traceback ends. A note would not fit every exception."""
 ONE_BLOCK = "a block completes the run, so make it the last step, and give each earlier block checkpoint=..."
 _SUSPECT = 2
 """After so many errors, a run may be the cause of its next one (`End.hold_again`)."""
@@ -207,7 +209,7 @@ def describe(attempt: int, error: BaseException, *, trace: str | None = None, af
         "attempt": attempt,
         "type": _name(error),
         "message": _text(error),
-        "traceback": clean(mask_text(lines))[-_TRACEBACK_LIMIT:],
+        "traceback": clean(mask_text(lines) + vars(error).get(FOOTNOTE, ""))[-_TRACEBACK_LIMIT:],
     }
     if after_commit:
         entry[SPOILED] = True

@@ -116,8 +116,16 @@ class Pools:
 
     async def close_idle(self) -> None:
         """Closes the connections that have been idle for a while, because other workers may be waiting for theirs."""
-        seconds = SHORT_IDLE_SECONDS if CONNECTION_LIMIT in watchdog.problems() else IDLE_SECONDS
-        await self._close(time.monotonic() - seconds)
+        await self._close(_idle_before())
+
+    def close_idle_now(self) -> None:
+        """The twin of `close_idle` for a process without an event loop."""
+        for engine, pool in self._pools.copy().items():
+            if pool.idle_since <= _idle_before() and not inspect.iscoroutinefunction(engine.dispose):
+                engine.dispose()
+        if self._links_used <= _idle_before():
+            self._links_used = math.inf
+            self._link.close()
 
     async def close(self) -> None:
         await self._close(math.inf)
@@ -131,6 +139,10 @@ class Pools:
             self._links_used = math.inf
             await self._async_link.close()
             await asyncio.to_thread(self._link.close)
+
+
+def _idle_before() -> float:
+    return time.monotonic() - (SHORT_IDLE_SECONDS if CONNECTION_LIMIT in watchdog.problems() else IDLE_SECONDS)
 
 
 class _Pool:

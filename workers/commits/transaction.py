@@ -191,7 +191,10 @@ class HandlerTransaction:
         yield self._prepare(to_end=True)
         self._takes_calls = False
         yield from self._write_pending()
-        if self._checkpoint is None:
+        if self._checkpoint is None and attempt.provisional is not None:
+            end = attempt.end("succeeded")  # so its jobs are stored
+            settle = store.commit_checkpoint(attempt.end("checkpoint", result=attempt.provisional(), waits=True))
+        elif self._checkpoint is None:
             attempt.kept, end = attempt.result is not None, success(attempt)
             settle = store.settle([end := end._replace(goes_on=True, waits=True)])
         else:

@@ -49,7 +49,7 @@ def log_attempt(attempt: Attempt, end: End) -> None:
 
 def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     """Logs a dead run as an error. Tools such as Sentry get the exception, and formatters get its traceback without secrets."""
-    if not log.isEnabledFor(logging.ERROR):
+    if not log.isEnabledFor(logging.ERROR) or (attempt.handler.hosted and attempt.started):  # its host has logged it
         return
     if error is not None:
         text = mask_text("".join(traceback.format_exception(error))[-16_000:])

@@ -1,16 +1,36 @@
-"""Runs the tasks of a Celery project on Rota, without changing them. It needs the extra `celery`.
+"""Makes Rota the broker of a Celery project. It needs the extra `celery`.
 
     app.conf.broker_transport = "rota.contrib.celery:Transport"
 
-`rota worker proj.celery:app` then takes the place of Celery's worker, and `rota scheduler` that of beat.
+Celery's own worker runs the tasks (docs/explanation/celery.md). A sender imports only the first of these groups:
+
+    send      transport, mailboxes, groups, sending, messages
+    run       intake (the worker's main process), delivery, running and commits (the pool), ends, adoption, launch
+    schedule  beat, periodic_tasks
 """
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import extras
 
 if not extras.installed("celery"):
     raise extras.missing("running Celery's tasks", "celery")
 
-from rota.contrib.celery.adopt import adopt
 from rota.contrib.celery.transport import Transport
 
+if TYPE_CHECKING:
+    from rota.sched.apps.app import App
+
 __all__ = ["Transport", "adopt"]
+
+
+def adopt(celery: Any) -> App:
+    """Returns the app that runs the tasks of a Celery app. `rota worker proj.celery:app` calls this, and so can a test with a `Sandbox`.
+
+    It imports the modules of the tasks. Raises UsageError for what Rota cannot run.
+    """
+    from rota.contrib.celery.adoption import with_schedules  # noqa: PLC0415 - a sender does not need it
+
+    return with_schedules(celery)

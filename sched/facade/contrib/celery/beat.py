@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import contextmanager
 from datetime import UTC, timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -11,9 +12,9 @@ from celery.app.backends import by_url
 from celery.beat import BeatLazyFunc
 from kombu import Connection
 from kombu.utils import json as kombu_json
-from rota.contrib.celery import lifecycle, messages, sending
+from rota.contrib.celery import messages, sending
 from rota.contrib.celery.messages import name_of
-from rota.contrib.celery.transport import Transport
+from rota.contrib.celery.transport import Transport, routes_of
 from rota.sched.base.errors import UsageError
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.inheritance import ENVELOPE
@@ -53,6 +54,12 @@ def declare_entry(app: App, celery: Any, name: str, entry: Mapping[str, Any]) ->
     with naming(f"the entry {name!r} of beat_schedule"):
         if unknown := entry.keys() - _KEYS:
             raise UsageError(f"Rota has no equal of its key {min(unknown)!r}: leave that out")
+        if "django_celery_beat" in sys.modules:  # as its scheduler does. django-celery-results stores the name
+            options = entry.get("options") or {}
+            entry = {
+                **entry,
+                "options": options | {"headers": {"periodic_task_name": name, **options.get("headers", {})}},
+            }
         when, tick = times_of(celery, entry["schedule"], relative=bool(entry.get("relative"))), tick_of(celery, entry)
         app.schedule(own, tick.call, when, timeout=tick.timeout)
     return own
@@ -161,7 +168,7 @@ def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
         raise UsageError("Rota stores the arguments once, so it cannot call a BeatLazyFunc: compute that in the task")
     of_task = {option: getattr(task, option, None) for option in (*_ROUTE, "expires", "serializer")}
     options = {option: value for option, value in of_task.items() if value is not None} | options
-    route = celery.amqp.router.route(dict(options), name, args, kwargs, task)
+    route = routes_of(celery).router.route(dict(options), name, args, kwargs, task)
     queue, properties = _destination(celery, route)
     headers = {**options.get("headers", {}), "celery_beat_task": True}
     headers |= {option: options[option] for option in ("ignore_result", "shadow") if option in options}
@@ -177,8 +184,7 @@ def tick_of(celery: Any, entry: Mapping[str, Any]) -> Tick:
         if not isinstance(lifetime, int | float):
             raise UsageError(f"its option expires is {lifetime!r}: give a number of seconds")
         arguments[ENVELOPE]["lifetime"] = lifetime
-    timeout = (lifecycle.uses_processes(celery) and limits[0]) or None
-    return Tick(Call(name_of(name), arguments, name_of(queue)), timeout)
+    return Tick(Call(name_of(name), arguments, name_of(queue)), limits[0] or None)
 
 
 def _read(arguments: Mapping[str, Any]) -> messages.Message:
@@ -196,7 +202,7 @@ def _read(arguments: Mapping[str, Any]) -> messages.Message:
 
 def _destination(celery: Any, route: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
     """The queue that a message with this route would reach, and its properties."""
-    queue = route.get("queue") or celery.amqp.default_queue
+    queue = route.get("queue") or routes_of(celery).default_queue
     exchange, key = route.get("exchange"), route.get("routing_key")
     properties = {} if route.get("priority") is None else {"priority": route["priority"]}
     if not (exchange and key) and getattr(queue.exchange, "type", "direct") == "direct":
@@ -208,6 +214,8 @@ def _destination(celery: Any, route: Mapping[str, Any]) -> tuple[str, dict[str, 
     )
     with Connection(transport=Transport) as connection:
         queues = connection.default_channel._queues(celery, exchange, key)  # noqa: SLF001 - the rule for every other message
+    if queues is None:
+        raise UsageError("its route is a broadcast: schedule a task that sends it")
     if len(queues) > 1:
         raise UsageError(f"its route leads to the queues {', '.join(queues)}: write one entry for each queue")
     return queues[0], properties | {"exchange": exchange, "routing_key": key}

@@ -1,12 +1,13 @@
-"""Orders the commit of a task's `ctx.write` and the storing of its result, which no transaction joins.
+"""Joins the commit of a task's writes with what Celery does after the task: the next steps of its chain, and its result.
 
-The commit comes first, because a backend never takes back a success. It includes a job that stores the result a little later, in case the
-process dies in between. The task cancels that job when it has stored the result itself.
+No transaction spans them all. So the commit does not complete the run, but stores a checkpoint. If the process dies after it, the next
+attempt skips the task's code, and Celery's tracer does the rest.
 """
 
 from __future__ import annotations
 
 import base64
+import json
 import logging
 from contextlib import suppress
 from functools import wraps
@@ -14,26 +15,24 @@ from typing import TYPE_CHECKING, Any
 
 from celery import states
 from celery.app.task import Context as Request
-from kombu.exceptions import EncodeError
+from celery.app.trace import build_tracer
 from kombu.utils.encoding import ensure_bytes
 from rota.contrib.celery import messages, sending
-from rota.sched.base.errors import NotFound, RotaError, UsageError
+from rota.sched.base.errors import NotFound, ResultLost, RotaError, Unreachable
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.inheritance import ENVELOPE
-from rota.sched.model.job import Call
-from rota.sched.timing.schedule import after
+from rota.sched.model.request import JSON_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rota.sched.base.ids import RunKey
+
 log = logging.getLogger("rota.celery")
 
 SUCCEEDED = "celery-succeeded"
-"""The handler that stores the result of a task whose process has died after its commit."""
-_WAIT = "2m"
-_OF_REQUEST = ("id", "task", "group", "group_index", "chord", "parent_id", "root_id")
-"""What a backend needs of a request to store a result and to count it for a chord."""
+"""The handler of the jobs in which Rota 0.4 has kept the result of a task beside its commit."""
 
 
 def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:
@@ -42,51 +41,98 @@ def commit(ctx: Any, batch: Sequence[sending.Sent]) -> None:
         sending.submit(batch)
 
 
-def commit_before_result(backend: Any) -> None:
-    """Makes a backend commit a run's writes before it stores the success. Each thread has its own backend."""
-    if "mark_as_done" in vars(backend) or not backend.persistent:
+def checkpoint(sender: sending.Sender, backend: Any) -> str:
+    """Raises EncodeError for a result that the backend will refuse. Before the task has returned, its result is that of `ctx.result`."""
+    (value,) = sender.kept or sender.attempt.result or (None,)
+    result = base64.b64encode(ensure_bytes(backend.encode(backend.prepare_value(value)))).decode()
+    if len(result) > JSON_LIMIT - 100:
+        log.warning("task %s loses its large result if its process dies right after the commit", sender.task_id)
+        result = ""
+    return json.dumps({ENVELOPE: {"result": result, "sent": sender.result is not None}})
+
+
+def committed(text: str | None) -> dict[str, Any] | None:
+    """The content of such a checkpoint. None for one of the task's own."""
+    found = text and ENVELOPE in text and json.loads(text)
+    return found.get(ENVELOPE) if isinstance(found, dict) else None
+
+
+def has_committed(key: RunKey) -> bool:
+    """Asks the store, because the process of the task has died."""
+    with suppress(RotaError):
+        runs = sending.quickly(lambda store: store.show(key.job_id)).runs
+        own = (run for run in runs if sending.instant(run["scheduled_for"]) == sending.instant(key.scheduled_for))
+        return any(committed(json.dumps(run["checkpoint"])) for run in own)
+    return False
+
+
+def resume(task: Any, request: dict[str, Any], message: messages.Message, done: Mapping[str, Any]) -> tuple[Any, ...]:
+    """Traces a task whose writes have committed, without its code. Returns what the function of Celery's pool does."""
+    if task.app.conf.result_backend and task.backend.get_state(request["id"]) == states.SUCCESS:
+        return 0, None, 0.0
+    log.warning(
+        "task %s has committed before its process died: only its result and its next steps follow", request["id"]
+    )
+
+    def run(*_: Any, **__: Any) -> Any:
+        if not done["result"]:
+            raise ResultLost("the task has committed its writes, but its large result was lost with its process")
+        return task.backend.decode(base64.b64decode(done["result"]))
+
+    twin = object.__new__(type(task))
+    vars(twin).update(vars(task), run=run)
+    request |= {**message.embed, "is_eager": False} | (dict.fromkeys(("chain", "callbacks")) if done["sent"] else {})
+    value, failure, seconds, text = build_tracer(task.name, twin, app=task.app)(
+        request["id"], message.args, message.kwargs, request
+    )
+    return (1, value, seconds) if failure else (0, text, seconds)
+
+
+def watch(backend: Any) -> None:
+    """Makes a backend commit a run's writes before it stores the success, and store no end of a run that goes on. Each thread has its own."""
+    if "mark_as_done" in vars(backend):
         return
-    mark_as_done = backend.mark_as_done
+    mark_as_done, mark_as_failure = backend.mark_as_done, backend.mark_as_failure
 
     @wraps(mark_as_done)
-    def committing(task_id: str, result: Any, request: Any = None, store_result: bool = True, **more: Any) -> None:  # noqa: FBT001, FBT002 - as in Celery
-        sender, key = sending.SENDER.get(), None
-        if sender is not None and sender.task_id == task_id and sender.pending:
-            later, sender.later = sender.later, []  # they include the next steps, which a failed commit must not start
-            if store_result and request and backend.app.conf.result_backend:
-                key = _follow_with_result(sender, backend, result, request)
-            commit(sender.ctx, later)
+    def done(task_id: str, result: Any, request: Any = None, store_result: bool = True, **more: Any) -> None:  # noqa: FBT001, FBT002 - as in Celery
+        if sender := _sender_of(task_id):
+            if sender.attempt.lost:
+                return
+            sender.result = (result,)
+            sender.kept = (result if store_result or getattr(request, "chord", None) else None,)
+            if sender.pending:
+                later, sender.later = (
+                    sender.later,
+                    [],
+                )  # they include the next steps, which a failed commit must not start
+                commit(sender.ctx, later)
+                sender.resumes = True
         mark_as_done(task_id, result, request, store_result, **more)
-        if key is not None:
-            with suppress(RotaError):  # the job will find the result
-                default.clients_of(None).blocking.cancel(f"key:{key}", reason="the task has stored its result")
+        if sender:
+            sender.resumes = False
 
-    backend.mark_as_done = committing
+    @wraps(mark_as_failure)
+    def failure(task_id: str, exc: BaseException, *args: Any, **more: Any) -> None:
+        if sender := _sender_of(task_id):
+            attempt = sender.attempt
+            sender.resumes |= attempt.committing and not attempt.completed and isinstance(exc, Unreachable)
+            if sender.resumes or attempt.lost or attempt.superseded:
+                return
+        mark_as_failure(task_id, exc, *args, **more)
 
-
-def _follow_with_result(sender: sending.Sender, backend: Any, result: Any, request: Any) -> str | None:
-    """Returns the key of the job. Raises EncodeError for a result that the backend will refuse."""
-    parts = [backend.encode(backend.prepare_value(result))]
-    key = _key_of(sender.ctx.idempotency_key)
-    try:
-        parts.append(backend.encode({name: request.get(name) for name in _OF_REQUEST}))
-        sealed = {ENVELOPE: [base64.b64encode(ensure_bytes(part)).decode() for part in parts]}
-        call = Call(SUCCEEDED, {"task": request.get("task"), "sealed": sealed}, sender.queue)
-        sender.ctx.follow(call, after(_WAIT), key=key, on_conflict="keep", meta=messages.checksum(sealed))
-    except (EncodeError, UsageError) as error:
-        log.warning("task %s loses its result if its process dies right after the commit: %s", sender.task_id, error)
-        return None
-    return key
+    backend.mark_as_done, backend.mark_as_failure = done, failure
 
 
-def _key_of(run: str) -> str:
-    return sending.key_of(f"{SUCCEEDED}:{run}")
+def _sender_of(task_id: str) -> sending.Sender | None:
+    sender = sending.SENDER.get()
+    return sender if sender is not None and sender.task_id == task_id else None
 
 
 def has_succeeded(run: str) -> bool:
-    """Whether a run has committed its writes and its result, whatever happened to its process then."""
+    """Whether a worker of Rota 0.4 has committed the writes and the result of a run."""
     with suppress(NotFound):
-        return bool(default.clients_of(None).blocking.get(f"key:{_key_of(run)}"))
+        return bool(default.clients_of(None).blocking.get(f"key:{sending.key_of(f'{SUCCEEDED}:{run}')}"))
     return False
 
 

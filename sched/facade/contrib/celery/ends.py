@@ -1,28 +1,49 @@
-"""Tells Celery of the ends that its tracer has not seen: a killed process, a lost worker, an expiry and a cancel."""
+"""Tells Celery of the ends that its worker has not seen, such as a lost worker or a cancel, and marks those that it has."""
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from billiard.einfo import ExceptionInfo
+from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery import signals, states
 from celery.app.trace import task_has_custom
 from celery.backends.base import DisabledBackend
 from celery.exceptions import NotRegistered, TimeLimitExceeded, WorkerLostError
 from rota.contrib.celery import sending
 from rota.sched.client import default
+from rota.sched.model.attempts import entry
+from rota.workers.attempts.judge_attempt import FOOTNOTE
 
 if TYPE_CHECKING:
     from celery.app.task import Context as Request
     from rota.sched.handlers.context import Context
+    from rota.sched.model.attempts import End
     from rota.sched.model.on_dead import DeadRun
+    from rota.workers.attempts.attempt import Attempt
 
 REPORTED = "Celery has reported this failure."
-"""The note at the end of a traceback whose error the tracer has handled."""
-EXPIRED = "the task has expired"
+"""The line at the end of a traceback whose error Celery has handled."""
+DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
+_KNOWN = (DISCARDED, "the task has expired")
 OVERLAP = timedelta(minutes=1)
 """A look for cancels goes back this far before the last one, because a cancel may commit late."""
+
+
+def error_of(info: Any) -> BaseException:
+    """The exception in an ExceptionInfo."""
+    error: BaseException = info.exception.exc if isinstance(info.exception, ExceptionWithTraceback) else info.exception
+    return error
+
+
+def reported(error: BaseException) -> BaseException:
+    vars(error)[FOOTNOTE] = f"{REPORTED}\n"
+    return error
+
+
+def discarded(attempt: Attempt) -> End:
+    """The end of a task whose revoke or expiry Celery has reported. The reason of a cancel replaces that of the end."""
+    return attempt.end("cancelled", DISCARDED, error=entry(attempt.run.attempt, "Revoked", DISCARDED))
 
 
 def _stores_errors(task: Any, request: Request) -> bool:
@@ -51,11 +72,6 @@ def failed(celery: Any, task: Any, request: Request, dead: DeadRun) -> None:
         error = TimeLimitExceeded((request.timelimit or [None])[0] or task.time_limit)
     elif not isinstance(task.backend, DisabledBackend) and task.backend.get_state(request.id) == states.SUCCESS:
         return  # it was lost after its end. A failure would call its errbacks, and count twice in its chord
-    report(celery, task, request, error)
-
-
-def report(celery: Any, task: Any, request: Request, error: Exception) -> None:
-    """Tells the result backend, the task's hooks and the signal of a failure."""
     try:
         raise error  # noqa: TRY301 - receivers expect a traceback
     except Exception:  # noqa: BLE001
@@ -84,7 +100,8 @@ def find_cancels(ctx: Context, handlers: set[str], queues: set[str]) -> int:
     for state in ("cancelled", "expired"):
         for row in client.runs(state=state, since=since):
             ours = row["handler"] in handlers or row["queue"] in queues
-            if ours and row["reason"] != EXPIRED and isinstance(row["args"], dict):
+            known = row["reason"] in _KNOWN or any(each.get("message") == DISCARDED for each in row["errors"] or ())
+            if ours and not known and isinstance(row["args"], dict):
                 sending.report_cancelled(row["job_id"], row, "expired" if state == "expired" else "revoked")
                 found += 1
     return found

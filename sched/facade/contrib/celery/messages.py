@@ -40,8 +40,10 @@ JSON = "application/json"
 _HARMLESS = {"positional", "orders", "headers", "properties", "lifetime"}
 _OWN_HEADERS = {*vars(Context), "task"} - {"timelimit", "ignore_result", "shadow"}
 """The headers that only Celery sets."""
-_OPTIONAL = ("eta", "expires", "group", "group_index", "parent_id", "shadow", "stamped_headers")
+OPTIONAL = ("eta", "expires", "group", "group_index", "parent_id", "shadow", "stamped_headers")
 """The headers that are left out if they are None, which is what a request has without them."""
+OF_THE_WIRE = {"sent", "by", "exchange", "routing_key", "reply_to", "correlation_id", "expiration", "delivery_mode"}
+"""The properties that differ between two messages for the same work. `sent` names a publish, and `by` its place in a task's run."""
 _SCALARS = frozenset({str, int, bool, type(None)})
 _EMBEDDED = ("callbacks", "errbacks", "chain", "chord")
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
@@ -99,8 +101,8 @@ def pack(sent: Mapping[str, Any], parameters: Sequence[str] = ()) -> dict[str, A
 
     parameters: the names of the task's positional parameters, if the sender knows them.
     """
-    headers = {name: value for name, value in sent["headers"].items() if value is not None or name not in _OPTIONAL}
-    usual_headers, usual_properties = _usual(headers)
+    headers = {name: value for name, value in sent["headers"].items() if value is not None or name not in OPTIONAL}
+    usual_headers, usual_properties = usual(headers)
     around = {"headers": _unusual(headers, usual_headers), "properties": _unusual(sent["properties"], usual_properties)}
     body, packed = sent["body"], headers.get("compression")
     if sent["content-type"] == JSON and not packed:
@@ -118,18 +120,23 @@ def pack(sent: Mapping[str, Any], parameters: Sequence[str] = ()) -> dict[str, A
     return {ENVELOPE: {"body": kind, "around": json.dumps(around), "shown": shown}}
 
 
-def _usual(headers: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+def usual(headers: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """The headers and properties that the message of a task has unless it says otherwise. Stored jobs rely on these values."""
     if "id" not in headers:
         return {}, {}
     first = {"lang": "py", "retries": 0, "timelimit": [None, None], "replaced_task_nesting": 0, "stamps": {}}
-    return {**first, "root_id": headers["id"]}, {"correlation_id": headers["id"]}
+    return {**first, "root_id": headers["id"]}, {"correlation_id": headers["id"], "delivery_mode": 2, "priority": 0}
 
 
-def _unusual(fields: Mapping[str, Any], usual: Mapping[str, Any]) -> dict[str, Any]:
+def _unusual(fields: Mapping[str, Any], implied: Mapping[str, Any]) -> dict[str, Any]:
     """The other fields, as JSON."""
-    kept = {name: value for name, value in fields.items() if name not in usual or value != usual[name]}
-    return kept if _SCALARS.issuperset(map(type, kept.values())) else json.loads(kombu_json.dumps(kept))
+    kept = {name: value for name, value in fields.items() if name not in implied or value != implied[name]}
+    for name, value in kept.items():
+        try:
+            kept[name] = value if type(value) in _SCALARS else json.loads(kombu_json.dumps(value))
+        except (TypeError, ValueError) as error:
+            raise UsageError(f"the option or header {name} of a task is no JSON ({error}): convert it") from None
+    return kept
 
 
 def _by_name(body: list[Any], around: dict[str, Any], parameters: Sequence[str]) -> dict[str, Any]:
@@ -171,10 +178,10 @@ def checksum(arguments: Mapping[str, Any]) -> dict[str, str]:
     return {CHECKSUM: hashlib.sha256(_canonical(arguments.get(ENVELOPE)).encode()).hexdigest()[:40]}
 
 
-def headers_of(arguments: Mapping[str, Any]) -> dict[str, Any]:
-    """The headers of a job as JSON, without a check of their origin."""
+def headers_of(arguments: Mapping[str, Any], part: str = "headers") -> dict[str, Any]:
+    """The headers of a job as JSON, or its properties, without a check of their origin."""
     envelope = arguments.get(ENVELOPE) or {}
-    headers: dict[str, Any] = (json.loads(envelope["around"]) if "around" in envelope else envelope).get("headers", {})
+    headers: dict[str, Any] = (json.loads(envelope["around"]) if "around" in envelope else envelope).get(part, {})
     return headers
 
 
@@ -208,7 +215,7 @@ def unpack(arguments: Mapping[str, Any], meta: Mapping[str, Any], accept: Sequen
 
 
 def _message(args: Any, kwargs: Any, embed: Any, headers: dict[str, Any], properties: dict[str, Any]) -> Message:
-    usual_headers, usual_properties = _usual(headers)
+    usual_headers, usual_properties = usual(headers)
     return Message(args, kwargs, embed, usual_headers | headers, usual_properties | properties)
 
 
@@ -218,8 +225,12 @@ def _is_harmless(envelope: object) -> bool:
     return not _OWN_HEADERS & set(envelope.get("headers", ())) and "reply_to" not in envelope.get("properties", ())
 
 
+def bytes_of(body: Mapping[str, str]) -> bytes:
+    return base64.b64decode(body["base64"])
+
+
 def _load(body: Mapping[str, str], packed: str | None, accept: Sequence[str]) -> Any:
-    raw, allowed = base64.b64decode(body["base64"]), {JSON, *serialization.prepare_accept_content(accept)}
+    raw, allowed = bytes_of(body), {JSON, *serialization.prepare_accept_content(accept)}
     if body["type"] not in allowed:
         raise NoRetry(f"the app does not accept {body['type']}: add it to accept_content, and redrive the run")
     text = compression.decompress(raw, packed) if packed else raw

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kombu.utils import json as kombu_json
 from rota.contrib.celery import beat
-from rota.contrib.celery.adopt import load
+from rota.contrib.celery.adoption import load
 from rota.contrib.celery.checkup import django_has
 from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import UsageError

@@ -1,4 +1,4 @@
-"""Runs a task with Celery's own tracer, which brings its signals, hooks, canvas and results, and turns the outcome into the end of a run.
+"""The handler of a task. It calls Celery's tracer with the run at hand, and turns the outcome into the end of the attempt.
 
 A retry that changes nothing but the time is the next attempt of the same run. Any other is a new job.
 """
@@ -6,179 +6,170 @@ A retry that changes nothing but the time is the next attempt of the same run. A
 from __future__ import annotations
 
 import json
-import signal
-import threading
-from contextlib import contextmanager, suppress
-from datetime import UTC, datetime, timedelta
-from functools import cached_property
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
-from uuid import NAMESPACE_URL, uuid5
 
-from celery import signals, states
+from billiard.einfo import ExceptionInfo
+from celery import signals
 from celery.app.task import Context as Request
-from celery.app.trace import build_tracer
-from celery.exceptions import Reject, SoftTimeLimitExceeded
-from celery.utils.nodenames import default_nodename
-from celery.worker.request import Request as Received
-from rota.contrib.celery import commits, ends, lifecycle, messages, sending
+from celery.app.trace import trace_task_ret
+from celery.exceptions import Ignore, Retry
+from celery.utils.imports import symbol_by_name
+from rota.contrib.celery import commits, delivery, ends, messages, sending
 from rota.contrib.celery.sending import SENDER, Sender, Sent
-from rota.sched.base.errors import RotaError, UsageError
+from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.json_schema import check_json
 from rota.sched.base.storable import clean
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
 from rota.workers.attempts.handover import NOTHING
+from rota.workers.attempts.judge_attempt import success
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
     from rota.contrib.celery.messages import Message
 
+REQUEUE_SECONDS = 1.0
 _SIGNALS = (RotaError, NoRetry, Cancel, Snooze, RetryAfter)
 """The errors that would make Rota repeat or cancel a run, although Celery has reported its failure."""
-_REQUEUED = "celery_requeued"
-"""The key of the checkpoint that has the attempt which put its message back."""
 _LONGEST_RESULT = 10_000
 """Rota's history keeps a result up to this many characters of JSON, for people. Programs read the result backend."""
+_OF_TRACING = ("sentry-", "baggage", "headers", "traceparent", "tracestate", "x-datadog-", "newrelic")
+"""The beginnings of the headers that monitoring tools write anew for each message."""
 
 
-class Runner:
-    """Runs the jobs of one task. `key` is the argument by which its limit counts."""
+@dataclass
+class Traced:
+    """A call of the function of Celery's pool, whose arguments begin with the task's name, its id and its request.
 
-    def __init__(self, task: Any, key: str | None) -> None:
-        self._task, self._key = task, key
-        self._hostname = default_nodename(None)
+    outcome: what it has returned: whether the task has failed, its error or result, and its time.
+    escaped: what it has raised, such as SystemExit.
+    """
 
-    @cached_property
-    def _trace(self) -> Callable[..., Any]:
-        trace: Callable[..., Any] = build_tracer(
-            self._task.name, self._task, hostname=self._hostname, app=self._task.app
-        )
-        return trace
-
-    def run(self, ctx: Any, arguments: Mapping[str, Any]) -> Any:
-        task, message = self._task, self._read(arguments, ctx.meta)
-        self._check_key(arguments, message)
-        queue = ctx._attempt.delivered.queue  # noqa: SLF001 - no part of the public interface
-        request = request_of(task, message, ctx.idempotency_key, queue)
-        request |= {"hostname": self._hostname, "retries": request.get("retries", 0) + ctx.attempt - 1}
-        sender = Sender(ctx, request["id"], queue)
-        request["delivery_info"]["redelivered"] = sender.repeats or ctx.last_checkpoint == {_REQUEUED: ctx.attempt}
-        if message.lifetime is not None:
-            request["expires"] = (ctx.scheduled_for + timedelta(seconds=message.lifetime)).isoformat()
-        if (expires := sending.instant(request.get("expires"))) and expires < datetime.now(UTC):
-            if not _is_redriven(ctx):
-                ends.revoked(task.app, Request(request), "expired")
-                raise Cancel(ends.EXPIRED)
-            request["expires"] = None
-        if signals.task_received.receivers:
-            self._announce(message, request)
-        SENDER.set(sender)  # the variables are this run's own
-        commits.commit_before_result(task.backend)
-        try:
-            with _soft_limit((request.get("timelimit") or [None, None])[1] or task.soft_time_limit):
-                outcome = self._trace(request["id"], message.args, message.kwargs, request)
-            state, value = (
-                (outcome.info.state, outcome.info.retval) if outcome.info else (states.SUCCESS, outcome.retval)
-            )
-        except Reject as error:
-            state, value, outcome = states.REJECTED, error, None
-        SENDER.set(None)
-        if state not in {states.SUCCESS, states.IGNORED} and sender.pending:
-            ctx._attempt.pending = NOTHING  # noqa: SLF001 - its writes are void, but Celery sends what a failed task has sent
-        again = self._same_run(sender, arguments, request) if state == states.RETRY else None
-        if unsent := [*sender.later, *(each for each in sender.own if each is not again)]:
-            commits.commit(ctx, unsent) if sender.pending else sending.submit(unsent)
-        if again is not None:
-            raise _again(task, again) from value.exc if isinstance(value.exc, BaseException) else None
-        if state == states.SUCCESS:
-            return None if task.ignore_result or outcome is None else _for_history(value, outcome.retstr)
-        return self._unsuccessful(ctx, request, state, value)
-
-    def _announce(self, message: Message, request: dict[str, Any]) -> None:
-        """Sends `task_received`, whose request is that of Celery's worker, and not the task's own."""
-        task, around = self._task, {name: request[name] for name in ("delivery_info", "properties")}
-        delivered = SimpleNamespace(headers=request, body=message.body, payload=message.body, **around)
-        received = Received(delivered, app=task.app, task=task, hostname=self._hostname, decoded=True)
-        signals.task_received.send(sender=lifecycle.Worker.of(task.app), request=received)
-
-    def _read(self, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
-        return messages.unpack(arguments, meta, self._task.app.conf.accept_content)
-
-    def _check_key(self, arguments: Mapping[str, Any], message: Message) -> None:
-        given = (*sending.parameters(self._task)[: len(message.args)], *message.kwargs) if self._key else ()
-        if self._key in given and self._key not in arguments:
-            raise NoRetry(
-                f"the task's limit counts by {self._key}, which the job does not show by that name: "
-                f"send the task again with {self._key}=..., as JSON and without compression"
-            )
-
-    def _same_run(self, sender: Sender, arguments: Mapping[str, Any], request: Mapping[str, Any]) -> Sent | None:
-        """The task's retry, if the next attempt of this run does what it asks for."""
-        for sent in sender.own:
-            with suppress(Exception):  # arguments of any class are compared
-                old, new = self._read(arguments, sender.ctx.meta), self._read(sent.call.args, sent.options["meta"])
-                here = (sent.call.queue, sent.call.handler) == (sender.queue, sender.ctx.handler)
-                counted = new.headers["retries"] == request["retries"] + 1
-                expires = sending.instant(new.headers.get("expires")) == sending.instant(request.get("expires"))
-                if here and counted and expires and _essence(self._task, old) == _essence(self._task, new):
-                    return sent
-        return None
-
-    def _unsuccessful(self, ctx: Any, request: dict[str, Any], state: str, value: Any) -> str:
-        if state == states.IGNORED:
-            return f"ignored: {value}" if str(value) else "ignored"
-        if state == states.RETRY:
-            return f"retried as another job, with the key {sending.key_of(request['id'])} or that key and #2"
-        if state == states.REJECTED:
-            if value.requeue and self._task.acks_late:
-                if (last := ctx.last_checkpoint) is None or (isinstance(last, dict) and _REQUEUED in last):
-                    ctx.checkpoint({_REQUEUED: ctx.attempt})  # but never in place of the task's own
-                raise Snooze(1) from value
-            ends.report(self._task.app, self._task, Request(request), value)
-        error = (
-            NoRetry(f"the task failed with {type(value).__name__}: {value}") if isinstance(value, _SIGNALS) else value
-        )
-        error.add_note(ends.REPORTED)
-        raise error from (error.__cause__ if error is value else value)
+    function: Callable[..., tuple[Any, ...]]
+    args: Sequence[Any]
+    outcome: tuple[Any, ...] | None = None
+    escaped: BaseException | None = None
 
 
-def request_of(task: Any, message: Message, run: str, queue: str) -> dict[str, Any]:
-    """The fields of `task.request`. A job that Celery has not sent, such as a tick, gets an id that follows from its run."""
-    headers, properties = message.headers, dict(message.properties)
-    task_id = headers.get("id") or str(uuid5(NAMESPACE_URL, run))
-    known = (name for name in task.app.amqp.queues if messages.name_of(name) == queue)
-    route = {"exchange": properties.pop("exchange", ""), "routing_key": properties.pop("routing_key", None)}
-    if (
-        not route["exchange"] and messages.name_of(route["routing_key"] or "-") != queue
-    ):  # an operator may have moved the job
-        route["routing_key"] = next(known, queue)
-    return {
-        "root_id": task_id,
-        **headers,
-        **message.embed,
-        "id": task_id,
-        "task": task.name,
-        "args": message.args,
-        "kwargs": message.kwargs,
-        "is_eager": False,
-        "properties": properties,
-        "reply_to": properties.get("reply_to"),
-        "correlation_id": properties.get("correlation_id", task_id),
-        "delivery_info": {**route, "priority": properties.get("priority"), "redelivered": False},
-    }
+TRACED: ContextVar[Traced | None] = ContextVar("traced", default=None)
 
 
-def _is_redriven(ctx: Any) -> bool:
-    runs = default.clients_of(None).blocking.get(ctx.job_id).runs
-    return any(run["lineage"] and sending.instant(run["scheduled_for"]) == ctx.scheduled_for for run in runs)
+def run(task: Any, ctx: Any, arguments: Mapping[str, Any]) -> Any:
+    if (traced := TRACED.get()) is not None:
+        return _run(task, ctx, arguments, traced)
+    # A sandbox has no worker of Celery, so this does its part.
+    attempt, client, requeued = ctx._attempt, default.clients_of(None).blocking, []  # noqa: SLF001 - no part of the public interface
+    number = attempt.run.key, attempt.run.attempt
+    started = bool(attempt.run.losses) or (attempt.run.returned and client.run(client.store.has_started(*number)))
+    message = delivery.message_of(task, attempt, started=started)
+    request = symbol_by_name(task.Request)(message, app=task.app, task=task, on_reject=lambda *w: requeued.append(w[2]))
+    if request.revoked():
+        raise Cancel(ends.DISCARDED)
+    signals.task_received.send(sender=SimpleNamespace(app=task.app, hostname=request.hostname), request=request)
+    words = task.name, request.id, request.request_dict, request.body, request.content_type, request.content_encoding
+    traced, request.acknowledged = Traced(partial(trace_task_ret, app=task.app), words), not task.acks_late
+    try:
+        return _run(task, ctx, arguments, traced)
+    finally:
+        if traced.outcome is not None:
+            request.on_success(traced.outcome)
+        if any(requeued):
+            client.run(client.store.note_starts([number]))
+            raise Snooze(REQUEUE_SECONDS)
+
+
+def _run(task: Any, ctx: Any, arguments: Mapping[str, Any], traced: Traced) -> Any:
+    sender = Sender(ctx, ctx._attempt, traced.args[2])  # noqa: SLF001 - as above
+    attempt, before = sender.attempt, SENDER.set(sender)
+    attempt.provisional = partial(commits.checkpoint, sender, task.backend)
+    commits.watch(task.backend)
+    try:
+        if done := commits.committed(attempt.checkpoint):
+            sender.resumes = bool(done["result"])
+            traced.outcome = commits.resume(task, sender.request, _read(task, arguments, ctx.meta), done)
+        else:
+            traced.outcome = traced.function(*traced.args)
+    except Exception:  # noqa: BLE001 - only some of Celery's pools would pass it on
+        traced.outcome = 1, ExceptionInfo(), 0.0
+    except BaseException as error:
+        traced.escaped = error
+        if not attempt.completed:
+            raise
+        attempt.completed = False
+        raise Snooze(REQUEUE_SECONDS) from error
+    finally:
+        SENDER.reset(before)
+    try:
+        return _end(task, sender, arguments, traced.outcome)
+    except BaseException:
+        if attempt.completed:  # as for any handler, its error spoils a run that has taken effect
+            ctx._pools.run(ctx._pools.store.settle([success(attempt)._replace(goes_on=True, waits=True)]))  # noqa: SLF001
+        raise
+
+
+def _end(task: Any, sender: Sender, arguments: Mapping[str, Any], outcome: Sequence[Any]) -> Any:
+    attempt, (failed, value, _) = sender.attempt, outcome
+    error = ends.error_of(value) if failed else None
+    if error is not None and sender.resumes:
+        attempt.completed = False
+        raise Unreachable(f"the task may have committed, and the next attempt does the rest: {error!r}") from error
+    if failed and not isinstance(error, Ignore) and sender.pending:
+        attempt.pending = NOTHING  # its writes are void, but Celery sends what a failed task has sent
+    again = _same_run(task, sender, arguments) if isinstance(error, Retry) else None
+    _send_rest(sender, [each for each in sender.own if each is not again])
+    if again is not None:
+        raise _again(task, again) from getattr(error, "exc", None)
+    if error is not None and not isinstance(error, Ignore | Retry):
+        if isinstance(error, _SIGNALS):
+            raise ends.reported(NoRetry(f"the task failed with {type(error).__name__}: {error}")) from error
+        raise ends.reported(error)
+    attempt.completed = False  # a commit has only stored a checkpoint
+    if isinstance(error, Retry):
+        return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
+    if error is not None:
+        return f"ignored: {error}" if str(error) else "ignored"
+    return None if task.ignore_result or sender.result is None else _for_history(sender.result[0], value)
+
+
+def _send_rest(sender: Sender, own: Sequence[Sent]) -> None:
+    if sender.pending:
+        commits.commit(sender.ctx, [*sender.later, *own])
+    elif sender.later or own:
+        sending.submit([*sender.later, *own], repeated=sender.repeats)
+    if own:
+        sending.pass_on_revoke(sender.ctx.job_id, sender.task_id)
+
+
+def _read(task: Any, arguments: Mapping[str, Any], meta: Mapping[str, Any]) -> Message:
+    return messages.unpack(arguments, meta, task.app.conf.accept_content)
+
+
+def _same_run(task: Any, sender: Sender, arguments: Mapping[str, Any]) -> Sent | None:
+    """The task's retry, if the next attempt of this run does what it asks for."""
+    for sent in sender.own:
+        with suppress(Exception):  # arguments of any class are compared
+            old, new = _read(task, arguments, sender.ctx.meta), _read(task, sent.call.args, sent.options["meta"])
+            here = (sent.call.queue, sent.call.handler) == (sender.attempt.delivered.queue, sender.ctx.handler)
+            counted = new.headers["retries"] == sender.request["retries"] + 1
+            expires = sending.instant(new.headers.get("expires")) == sending.instant(sender.request.get("expires"))
+            own = [name for name, value in new.properties.items() if value and name not in messages.OF_THE_WIRE]
+            kept = all(old.properties.get(name) == new.properties[name] for name in own)
+            if here and counted and expires and kept and _essence(task, old) == _essence(task, new):
+                return sent
+    return None
 
 
 def _essence(task: Any, message: Message) -> tuple[object, ...]:
-    """All that a retry could change about a message, except its time and its queue."""
+    """All that a retry could change about a message, except its time, its queue and its properties."""
     hard, soft = message.headers.get("timelimit") or (None, None)
-    own = Request(message.headers).headers or {}
+    own = {k: v for k, v in (Request(message.headers).headers or {}).items() if not k.startswith(_OF_TRACING)}
     embed = {name: value for name, value in message.embed.items() if value}
     return list(message.args), message.kwargs, embed, own, hard or task.time_limit, soft or task.soft_time_limit
 
@@ -187,30 +178,6 @@ def _again(task: Any, sent: Sent) -> Exception:
     seconds = max(0.0, (sent.eta - datetime.now(UTC)).total_seconds()) if sent.eta else 0.0
     polls = task.name == "celery.chord_unlock" and task.max_retries is None  # it has not failed, and counts nothing
     return Snooze(seconds) if polls else RetryAfter(seconds)
-
-
-@contextmanager
-def _soft_limit(seconds: float | None) -> Iterator[None]:
-    """Raises SoftTimeLimitExceeded in the task, by the same signal as Celery. As there, a task in a thread has no such limit."""
-    if not seconds or threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    armed = True
-
-    def strike(*_: object) -> None:
-        if armed:
-            raise SoftTimeLimitExceeded
-
-    signal.signal(signal.SIGUSR1, strike)
-    timer = threading.Timer(seconds, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1])
-    timer.daemon = True
-    timer.start()
-    try:
-        yield
-    finally:
-        armed = False
-        timer.cancel()
-        timer.join()  # or its signal could reach the next task
 
 
 def _for_history(value: Any, text: str | None) -> Any:

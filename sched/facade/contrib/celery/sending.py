@@ -9,35 +9,38 @@ from __future__ import annotations
 import hashlib
 import inspect
 import itertools
+import time
+from collections import Counter
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 from celery._state import _get_active_apps, get_current_app
-from rota.contrib.celery import messages, together
+from rota.contrib.celery import messages
 from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.client import default
-from rota.sched.client.client import Client
 from rota.sched.handlers.context import current_run
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
-from rota.sched.model.request import new_job
 from rota.sched.model.submission import Submission
 from rota.sched.timing.schedule import Once, at
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from rota.sched.model.job import JobRef
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Transaction
 
 REVOKED = "celery-revoked"
 """The handler that tells the result backend of a task that will not run."""
 MOST_TWINS = 20
-"""Further live jobs with the same task id get no key."""
+"""A revoke does not find further live jobs with the same task id. Only the workers that hear of it discard them."""
+QUICK_SECONDS = 3.0
 
 
 @dataclass(frozen=True)
@@ -72,26 +75,36 @@ class Sent:
 class Sender:
     """The run of a task, as its messages meet it. `running.py` decides about those that wait here.
 
+    request: the fields of Celery's request.
     own: the messages with the task's own id: its retry, or its replacement.
     later: the messages that were sent while writes were pending.
+    result, kept: once the task has returned, its result, and the same unless Celery ignores it.
+    resumes: its writes may have committed, and another attempt has to do the rest if this one fails.
     """
 
     ctx: Any
-    task_id: str
-    queue: str
+    attempt: Any
+    request: dict[str, Any]
     own: list[Sent] = field(default_factory=list)
     later: list[Sent] = field(default_factory=list)
+    sends: Counter[str] = field(default_factory=Counter)
+    result: tuple[Any] | None = None
+    kept: tuple[Any] | None = None
+    resumes: bool = False
+
+    @property
+    def task_id(self) -> str:
+        return str(self.request["id"])
 
     @property
     def pending(self) -> bool:
         """Whether the run has writes that wait for its completion."""
-        attempt = self.ctx._attempt  # noqa: SLF001 - no part of the public interface
-        return bool(attempt.pending) and attempt.block is None and not attempt.completed
+        return bool(self.attempt.pending) and self.attempt.block is None and not self.attempt.completed
 
     @property
     def repeats(self) -> bool:
-        """Whether an earlier attempt may have sent the same messages."""
-        return bool(self.ctx._attempt.run.losses)  # noqa: SLF001 - as above
+        """Whether an earlier try of this attempt may have sent the same messages."""
+        return bool(self.request["delivery_info"]["redelivered"] or self.attempt.checkpoint)
 
 
 SENDER: ContextVar[Sender | None] = ContextVar("celery", default=None)
@@ -118,6 +131,28 @@ def instant(value: str | datetime | None) -> datetime | None:
     """A time of a message. Without a zone, it is in UTC, as for Celery's worker."""
     found = datetime.fromisoformat(value) if isinstance(value, str) else value
     return found if found is None or found.tzinfo else found.replace(tzinfo=UTC)
+
+
+def patiently(request: Callable[[Store], Transaction[Any]]) -> Any:
+    """Asks the store, outside the caller's transaction."""
+    client = default.clients_of(None).blocking
+    return client.run(request(client.store))
+
+
+def quickly(request: Callable[[Store], Transaction[Any]]) -> Any:
+    """The same with a short time limit, for the loop of Celery's worker."""
+    return patiently(lambda store: replace(request(store), deadline=time.monotonic() + QUICK_SECONDS))
+
+
+def origin(task_id: str) -> dict[str, str]:
+    """The property that a message gets again if its sender runs again. For the body of a chord, any of its parts is that sender."""
+    if (sender := SENDER.get()) is None:
+        return {}
+    sender.sends[task_id] += 1
+    request, run = sender.request, sender.attempt.run
+    of_chord = (request.get("chord") or {}).get("options", {}).get("task_id") == task_id
+    place = str(request.get("group")) if of_chord else f"{run.key} {run.attempt} {sender.sends[task_id]}"
+    return {"by": hashlib.sha256(place.encode()).hexdigest()[:12]}
 
 
 def send(*batch: Sent) -> None:
@@ -147,7 +182,7 @@ def _block() -> Any:
 def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:
     """Stores jobs. A publish that kombu repeats has the same request, so it stores no second one.
 
-    repeated: the sender runs for a second time. A taken id is then that of a step of a chain or chord, which it has sent before.
+    repeated: the sender runs for a second time, so it may have sent these messages before.
     """
     if len(batch) > 1:
         items = [Submission(sent.call, sent.when, key_of(sent.task_id), **sent.options) for sent in batch]
@@ -159,18 +194,19 @@ def submit(batch: Sequence[Sent], *, repeated: bool = False) -> None:
 
 
 def _submit_alone(sent: Sent, *, repeated: bool) -> None:
-    way, first = default.run_or_client(sent.call), key_of(sent.task_id)
-    direct = isinstance(way, Client) and not default.depth()
-    if direct and together.store(new_job(sent.call, sent.when, key=first, **sent.options)):
-        return
-    store = partial(way.submit, sent.call, sent.when, **sent.options)
+    store = partial(default.run_or_client(sent.call).submit, sent.call, sent.when, **sent.options)
     with suppress(Conflict):
-        store(key=first)
+        store(key=key_of(sent.task_id))
         return
-    if _is_revoked(sent.task_id):
+    rows, own = list(_rows(sent.task_id)), messages.headers_of(sent.call.args, "properties")
+    marks = {(name, own[name]) for name in (("sent", "by") if repeated else ("sent",)) if name in own}
+    others = [messages.headers_of(row["args"], "properties") for row in rows if row["queue"] == sent.call.queue]
+    if any(row["handler"] == REVOKED for row in rows):
         report_revoked(sent.call.args, "revoked")
-    elif not repeated and all(store(key=key, on_conflict="keep").duplicate for key in keys_of(sent.task_id)):
-        store()
+        return
+    stored = any(other.get(name) == value for other in others for name, value in marks)
+    if not stored and all(store(key=key, on_conflict="keep").duplicate for key in keys_of(sent.task_id)):
+        store(key=key_of(f"{sent.task_id}#{own['sent']}"))
 
 
 def key_of(task_id: str) -> str:
@@ -181,14 +217,33 @@ def keys_of(task_id: str) -> Iterator[str]:
     return itertools.chain([key_of(task_id)], (f"{key_of(task_id)}#{n}" for n in range(2, MOST_TWINS + 1)))
 
 
-def _is_revoked(task_id: str) -> bool:
-    """Whether a revoke has taken the key before the task was sent."""
+def _rows(task_id: str) -> Iterator[Mapping[str, Any]]:
+    """The jobs and runs that have the keys of a task."""
     client = default.clients_of(None).blocking
-    try:
-        view = (_block() or client).run(client.store.show(f"key:{key_of(task_id)}"))
-    except NotFound:  # the caller's transaction has stored it
-        return False
-    return any(row and row["handler"] == REVOKED for row in (view.job, *view.runs, *view.history))
+    with suppress(NotFound):  # there is no further one, or the caller's transaction has stored it
+        for key in keys_of(task_id):
+            view = (_block() or client).run(client.store.show(f"key:{key}"))
+            yield from filter(None, (view.job, *view.runs, *view.dead, *view.history))
+
+
+def is_revoked(task_id: str) -> bool:
+    """Whether a revoke has found no job of the task, and has taken its key."""
+    return any(row["handler"] == REVOKED for row in _rows(task_id))
+
+
+def pass_on_revoke(job_id: str, task_id: str) -> None:
+    """Revokes the job that continues a task, if its present one was cancelled while it ran."""
+    if any(run["cancel_reason"] for run in default.clients_of(None).blocking.get(job_id).runs):
+        revoke(task_id, terminate=False)
+
+
+def purge(queue: str) -> int:
+    """Cancels what waits in a queue, but no delay, retry or schedule. Returns the number."""
+    client, now = default.clients_of(None).blocking, datetime.now(UTC)
+    jobs = [job for job in client.jobs(queue=queue) if "id" in messages.headers_of(job["args"])]
+    due = [job["id"] for job in jobs if (instant(job["next_run_at"]) or now) <= now]
+    ended = sum(bool((done := client.cancel(job, reason="purged")).job or done.runs) for job in due)
+    return ended + sum(client.cancel(queue=queue, state=state, reason="purged").runs for state in ("held", "waiting"))
 
 
 def revoke(task_id: str, *, terminate: bool) -> None:
@@ -206,8 +261,8 @@ def revoke(task_id: str, *, terminate: bool) -> None:
             done, found = client.cancel(f"key:{key}", running=terminate, reason="revoked"), True
         except NotFound:
             break
-        if view and row and (done.job or done.runs or done.asked):
-            report_cancelled(view.id, row, "terminated" if done.asked else "revoked")
+        if view and row and (done.job or done.runs) and not (done.asked or done.running):  # or its worker reports it
+            report_cancelled(view.id, row, "revoked")
     if not found:
         with suppress(Conflict):  # the task has just been sent
             report_revoked({ENVELOPE: {"headers": {"id": task_id}}}, "revoked", key_of(task_id))
@@ -220,9 +275,8 @@ def report_cancelled(job_id: str, row: Mapping[str, Any], reason: str) -> None:
     arguments = row["args"]
     if row["submitter"] is None and "id" in (headers := messages.headers_of(arguments)):
         if "body" in arguments[ENVELOPE] and arguments[ENVELOPE]["body"]["type"] != messages.JSON:
-            arguments = {
-                ENVELOPE: {"headers": {name: value for name, value in headers.items() if name != "compression"}}
-            }
+            headers.pop("compression", None)
+            arguments = {ENVELOPE: {"headers": headers, "properties": messages.headers_of(arguments, "properties")}}
         with suppress(Conflict):
             report_revoked(arguments, reason, f"{REVOKED}:{job_id}")
 

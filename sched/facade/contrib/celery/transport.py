@@ -1,54 +1,79 @@
-"""The transport of kombu that turns each message of a task into a job.
+"""The transport of kombu. The message of a task becomes a job, and all others go through mailboxes.
 
-kombu calls it in the thread of the sender, so the job joins the sender's transaction in Django. It has no connection, and receives nothing.
+kombu calls it in the thread of the sender, so the job joins the sender's transaction in Django. It has no connection of its own.
+In a worker, `intake.py` feeds the consumers of the task queues.
 """
 
 from __future__ import annotations
 
 import logging
+import math
 import re
+import sys
+import time
 from contextlib import suppress
-from functools import cache
-from typing import Any, NoReturn
+from functools import cached_property
+from importlib import import_module
+from queue import Empty
+from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakSet
 
-from kombu import serialization
-from kombu.transport import virtual
-from rota.contrib.celery import groups, sending
+from celery import signals
+from kombu import Message, serialization
+from kombu.transport import base, virtual
+from rota.contrib.celery import groups, mailboxes, sending
 from rota.contrib.celery.messages import in_protocol_2, name_of
 from rota.sched.base.chance import CHANCE
-from rota.sched.base.errors import NotFound, Unreachable, UsageError
+from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.version import __version__
-from rota.sched.client import default
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 log = logging.getLogger("rota.celery")
 
-_INSTEAD = {
-    "ping": "`rota status`",
-    "stats": "`rota status`",
-    "active": "`rota runs --state running`",
-    "reserved": "`rota runs --state waiting`",
-    "scheduled": "`rota jobs`",
-    "registered": "`rota handlers`",
-    "query_task": "`rota show TASK_ID`",
-    "rate_limit": "`rota limits set`",
-    "cancel_consumer": "`rota pause --queue`",
-    "add_consumer": "`rota resume --queue`",
-    "shutdown": "SIGTERM",
-}
-"""What to use in place of a command of remote control."""
-_LEFT_OUT = ("delivery_info", "delivery_mode", "expiration", "stamped_headers")
-"""The properties that only a broker needs."""
+TRANSPORT = "rota.contrib.celery:Transport"
+LOOK_SECONDS, PAUSE_SECONDS = 0.2, 5.0
+"""The time between two looks into the mailboxes, and after an error of the store in a worker."""
 _SAME_KEY = re.compile("submit it again with the same key.*")
 _LOOK_FIRST = (
     "look for the task in `rota jobs` and `rota runs`. If you send it again, it may run twice, even with the same id"
 )
+_ONLY_TASKS = (
+    "Rota keeps only tasks for Celery's workers, and short-lived messages: give this one a Connection of its own"
+)
 _failed: WeakSet[Any] = WeakSet()
-"""The connections of kombu whose last publish has not reached the store."""
+"""The connections of kombu whose last request has not reached the store."""
+
+
+class _NoRedis(UsageError, AttributeError):  # noqa: N818 - never caught by name
+    """`hasattr` says no, and a direct use says why."""
+
+
+class _Declared:
+    """The answer to a declare. Every sender declares, so it counts the messages only on request."""
+
+    consumer_count = 0
+
+    def __init__(self, queue: str, count: Callable[[str], int]) -> None:
+        self.queue, self._count = queue, count
+
+    @cached_property
+    def message_count(self) -> int:
+        return self._count(self.queue)
+
+    def __getitem__(self, place: int) -> Any:
+        return getattr(self, ("queue", "message_count", "consumer_count")[place])
 
 
 class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
     _bound: list[Any] | None = None
+
+    @property
+    def client(self) -> NoReturn:
+        raise _NoRedis("this code calls Redis through Celery's broker, which is Rota now: give it a client of its own")
+
+    # Sending.
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         try:
@@ -58,81 +83,201 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
             error.args = (_SAME_KEY.sub(_LOOK_FIRST, str(error)),)
             raise
 
-    def _publish(self, message: dict[str, Any], exchange: str, routing_key: str) -> None:
-        """Stores a task's job for each queue of its route, or carries out a revoke. Raises UsageError for anything else."""
+    def _publish(self, message: dict[str, Any], exchange: str, key: str) -> None:
         celery = sending.sending_app()
         if exchange.endswith(".pidbox"):
-            _control(
-                serialization.loads(message["body"], message["content-type"], message["content-encoding"], force=True)
-            )
+            self._command(message, exchange, key)
         elif exchange == celery.conf.event_exchange:
-            _drop_events()
+            self.connection.tolerantly("drops Celery's events", lambda: self._post(message, exchange, key))
         elif (task := in_protocol_2(message)) is None:
-            raise UsageError(
-                f"Rota's transport takes only tasks, and this message to {exchange or routing_key!r} is none: "
-                "use no rpc:// backend, and give other messages a kombu Connection of their own"
-            )
+            if not (self._post(message, exchange, key) or "correlation_id" in message["properties"]):  # as of rpc://
+                raise UsageError(f"nothing listens to {exchange or key!r}, and the message is no task. {_ONLY_TASKS}")
+        elif (queues := self._queues(celery, exchange, key)) is None:
+            self._post(message, exchange, key)
         else:
             properties = message["properties"]
-            # kombu keeps this dict if it repeats the publish.
-            sent = properties.setdefault("sent", f"{CHANCE.getrandbits(48):x}")
-            kept = {name: value for name, value in properties.items() if name not in _LEFT_OUT and _is_plain(value)}
-            route = {"exchange": exchange, "routing_key": routing_key, "sent": sent}
-            for queue in self._queues(celery, exchange, routing_key):
-                groups.send(sending.Sent.of(celery, {**task, "properties": kept | route}, queue))
+            if "sent" not in properties:  # kombu keeps this dict if it repeats the publish
+                properties |= {"sent": f"{CHANCE.getrandbits(48):x}", **sending.origin(task["headers"]["id"])}
+            kept = {name: value for name, value in properties.items() if name != "delivery_info"}
+            kept |= {"exchange": exchange, "routing_key": key}
+            for queue in queues:
+                groups.send(sending.Sent.of(celery, {**task, "properties": kept}, queue))
 
-    def _queues(self, celery: Any, exchange: str, key: str) -> list[str]:
+    def _queues(self, celery: Any, exchange: str, key: str) -> list[str] | None:
+        """The queues of a task. None for a broadcast."""
         if not exchange:
             return [key]
         if (queues := list(celery.amqp.queues.values())) != self._bound:
             for queue in queues:  # in a broker, workers would have bound them
-                queue(self).declare()
+                (queue.exchange if is_broadcast(queue) else queue)(self).declare()
             self._bound = queues
-        kind = self.typeof(exchange)
-        if kind.type == "fanout":
-            raise UsageError(
-                f"exchange {exchange!r} is a broadcast, but Rota runs each job on one worker: route the task to a queue"
-            )
+        if (kind := self.typeof(exchange)).type == "fanout":
+            return None
         table = self.get_table(exchange) if exchange in self.state.exchanges else []
         if not (queues := sorted(kind.lookup(table, exchange, key, None))):
             raise UsageError(f"no queue is bound to exchange {exchange!r} with the key {key!r}: add one to task_queues")
         return queues
 
-    def basic_consume(self, queue: str, *_: Any, **__: Any) -> NoReturn:
-        raise UsageError(
-            f"Rota's transport delivers no messages, so nothing can consume {queue!r}. Start `rota worker MODULE:app` in place of "
-            "`celery worker`, and use a result backend other than rpc://"
-        )
+    def _command(self, message: dict[str, Any], exchange: str, key: str) -> None:
+        """A revoke also cancels the task's jobs, even for a role that cannot reach the workers. These have to hear of it first."""
+        body = serialization.loads(message["body"], message["content-type"], message["content-encoding"], force=True)
+        if exchange.startswith("reply.") or body.get("method") != "revoke":
+            self._post(message, exchange, key)
+            return
+        self.connection.tolerantly("cannot tell the workers of a revoke", lambda: self._post(message, exchange, key))
+        ids = body["arguments"]["task_id"]
+        for task_id in ids if isinstance(ids, list | tuple | set) else [ids]:
+            sending.revoke(str(task_id), terminate=bool(body["arguments"].get("terminate")))
 
-    basic_get = basic_consume
+    def _post(self, message: dict[str, Any], exchange: str, key: str) -> int:
+        letter, kind = {**message, "properties": {**message["properties"]}}, self.typeof(exchange)
+        self._inplace_augment_message(letter, exchange, key)
 
-    def queue_purge(self, queue: str, **_: Any) -> NoReturn:
-        raise UsageError(f"Rota's transport does not purge queues: use `rota cancel --queue {name_of(queue)}`")
+        def fits(bound: str) -> bool:
+            return bool(kind.lookup([kind.prepare_bind("any", exchange, bound, None)], exchange, key, None))
 
-    def queue_declare(self, queue: str | None = None, passive: bool = False, **options: Any) -> Any:  # noqa: FBT001, FBT002 - as in kombu
-        if passive:
-            raise UsageError(
-                f"Rota's transport does not know the length of {queue!r}: use `rota status`, or `Client.status`"
-            )
-        return super().queue_declare(queue, **options)
+        return mailboxes.post(letter, exchange, fits if exchange else key)
+
+    def _put(self, queue: str, message: dict[str, Any], **_: Any) -> None:
+        mailboxes.post(message, "", queue)
+
+    # Queues.
+
+    def prepare_queue_arguments(self, arguments: Any, **options: Any) -> Any:
+        return base.to_rabbitmq_queue_arguments(arguments, **options)
+
+    def queue_declare(self, queue: str | None = None, passive: bool = False, **options: Any) -> _Declared:  # noqa: FBT001, FBT002 - as in kombu
+        queue, arguments = queue or f"amq.gen-{CHANCE.getrandbits(64):x}", options.get("arguments") or {}
+        transient = options.get("auto_delete") or options.get("exclusive") or "x-expires" in arguments
+        if transient and not (passive or has_tasks(queue)):
+            self.connection.boxes.declare(queue, arguments, durable=bool(options.get("durable")))
+        return _Declared(queue, self._size)
+
+    def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **options: Any) -> None:
+        if queue in self.connection.boxes:
+            self.connection.boxes.bind(queue, exchange, routing_key or "")
+        else:
+            super().queue_bind(queue, exchange, routing_key, **options)
+
+    def queue_delete(self, queue: str, *args: Any, **options: Any) -> None:
+        if queue in self.connection.boxes:
+            self.connection.boxes.drop(queue)
+        else:
+            super().queue_delete(queue, *args, **options)
+
+    def _size(self, queue: str) -> int:
+        if self.connection and queue in self.connection.boxes:
+            return int(self.connection.boxes.count(queue))
+        return int(sending.patiently(lambda store: store.queue_length(name_of(queue))))
+
+    def _purge(self, queue: str) -> int:
+        boxes = self.connection.boxes
+        return len(boxes.take([queue], 100_000)) if queue in boxes else sending.purge(name_of(queue))
+
+    # Receiving.
+
+    def _get(self, queue: str, timeout: float | None = None) -> Any:  # noqa: ARG002 - as in kombu
+        if queue not in self.connection.boxes:
+            raise UsageError(f"Rota cannot hand out single messages of queue {queue!r}. {_ONLY_TASKS}")
+        for _, message in self.connection.boxes.take([queue], 1):
+            return message
+        raise Empty
+
+    def basic_consume(self, queue: str, no_ack: bool, callback: Any, consumer_tag: str, **options: Any) -> None:  # noqa: FBT001 - as above
+        if queue not in self.connection.boxes:
+            if self.connection.intake is None or not has_tasks(queue):
+                raise UsageError(f"Rota cannot deliver the messages of queue {queue!r}. {_ONLY_TASKS}")
+            self.connection.intake.consumers[name_of(queue)] = self, callback
+        super().basic_consume(queue, no_ack, callback, consumer_tag, **options)
+
+    def basic_cancel(self, consumer_tag: str) -> None:
+        queue, transport = self._tag_to_queue.get(consumer_tag), self.connection
+        super().basic_cancel(consumer_tag)
+        if queue and (box := transport.boxes.get(queue)):
+            if box.bindings and not box.durable:
+                with suppress(RotaError):  # its lease ends
+                    transport.boxes.drop(queue)
+        elif queue and transport.intake:
+            transport.intake.consumers.pop(name_of(queue), None)
+
+    def message_to_python(self, message: Any) -> Any:
+        return message if isinstance(message, Message) else super().message_to_python(message)
+
+    def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:  # noqa: FBT001, FBT002 - as above
+        if not self._of_job(delivery_tag, "ack"):
+            super().basic_ack(delivery_tag, multiple)
+
+    def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:  # noqa: FBT001, FBT002 - as above
+        if not self._of_job(delivery_tag, "requeue" if requeue else "reject"):
+            super().basic_reject(delivery_tag, requeue)
+
+    def _of_job(self, tag: str, how: str) -> bool:
+        if (ours := tag.startswith("rota:")) and self.connection:
+            self.connection.intake.settled(tag, how)
+        return ours
 
 
 class Transport(virtual.Transport):  # type: ignore[misc]
-    """Sends Celery's tasks to Rota: `broker_transport = "rota.contrib.celery:Transport"`. It ignores `broker_url`."""
+    """Makes Rota the broker of a Celery app: `broker_transport = "rota.contrib.celery:Transport"`. It ignores `broker_url`."""
 
     Channel = Channel
     driver_type = driver_name = "rota"
+    implements = virtual.Transport.implements.extend(
+        asynchronous=True, exchange_type=frozenset({"direct", "topic", "fanout"})
+    )
     connection_errors = (*virtual.Transport.connection_errors, Unreachable)
     recoverable_connection_errors = connection_errors
     """Without this, kombu repeats a publish only once, and ignores the `max_retries` of a `retry_policy`."""
+    intake: Any = None
+    """That of the worker whose main connection this is."""
+
+    def __init__(self, client: Any, **options: Any) -> None:
+        super().__init__(client, **options)
+        self.boxes = mailboxes.Mailboxes()
+        self._look_at = self._away_until = 0.0
+        self._warned = False
 
     def establish_connection(self) -> Any:
         """After a failure, it asks the store. kombu waits for the intervals of a `retry_policy` only while it cannot connect."""
         if self.client in _failed:
-            with suppress(NotFound):
-                default.clients_of(None).blocking.get("key:any")
+            sending.patiently(lambda store: store.identity())
             _failed.discard(self.client)
         return super().establish_connection()
+
+    def tolerantly(self, what: str, request: Callable[[], object]) -> None:
+        """For short-lived messages, whose errors must neither stop nor hold up the tasks. Warns once for each outage."""
+        if time.monotonic() >= self._away_until:
+            try:
+                request()
+                self._warned = False
+            except RotaError as error:
+                if not self._warned:
+                    log.warning("Rota %s: %s", what, error)
+                self._warned, self._away_until = True, time.monotonic() + PAUSE_SECONDS
+
+    def look(self, *, at_once: bool = False) -> None:
+        """Delivers the mail of a worker, if it is time for that."""
+        if at_once or time.monotonic() >= self._look_at:
+            self._look_at, letters = time.monotonic() + LOOK_SECONDS / 2, list[tuple[str, Any]]()
+            self.tolerantly("gets no commands", lambda: letters.extend(self.boxes.take(self._callbacks, 500)))
+            for queue, message in letters:
+                if queue in self._callbacks:
+                    self._deliver(message, queue)
+
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:  # noqa: ARG002 - as in kombu
+        """Waits for one message. A worker without an event loop waits here, too."""
+        if self.intake is not None:
+            self.intake.wait(LOOK_SECONDS)
+            return
+        end, pause = time.monotonic() + (math.inf if timeout is None else timeout), 0.01
+        while not (letters := self.boxes.take(self._callbacks, 1)):
+            if (left := end - time.monotonic()) <= 0:
+                raise TimeoutError("timed out")
+            time.sleep(min(left, pause := min(LOOK_SECONDS, 1.3 * pause)))
+        self._deliver(letters[0][1], letters[0][0])
+
+    def register_with_event_loop(self, connection: Any, loop: Any) -> None:
+        """The intake does this."""
 
     @property
     def default_connection_params(self) -> dict[str, Any]:
@@ -143,22 +288,30 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         return __version__
 
 
-def _is_plain(value: object) -> bool:
-    return isinstance(value, str | int) and value != ""
+def routes_of(celery: Any) -> Any:
+    """A copy of the app's `amqp`. The original would keep today's settings, and gain each queue that a route names."""
+    amqp = type(celery.amqp)(celery)
+    if "queues" in vars(celery.amqp):
+        amqp.queues.update(celery.amqp.queues)
+    return amqp
 
 
-def _control(command: dict[str, Any]) -> None:
-    method, arguments = command["method"], command["arguments"]
-    if method != "revoke":
-        instead = f": use {_INSTEAD[method]}" if method in _INSTEAD else ", except revoke by id"
-        raise UsageError(f"Rota's workers take no remote control, such as {method}{instead}")
-    if "reply_to" in command:
-        raise UsageError("Rota's workers send no replies: revoke without reply=True")
-    ids = arguments["task_id"]
-    for task_id in ids if isinstance(ids, list | tuple | set) else [ids]:
-        sending.revoke(str(task_id), terminate=bool(arguments.get("terminate")))
+def is_broadcast(queue: Any) -> bool:
+    return getattr(queue.exchange, "type", None) == "fanout"
 
 
-@cache
-def _drop_events() -> None:
-    log.warning("Rota sends none of Celery's events, so Flower shows nothing: use `rota web` and `rota events`")
+def has_tasks(name: str) -> bool:
+    """Whether a queue is one of the app's, or a worker's own. Its messages are jobs."""
+    queue = dict.get(sending.sending_app().amqp.queues, name)
+    return name.endswith(".dq2") if queue is None else not is_broadcast(queue)
+
+
+@signals.worker_init.connect  # type: ignore[untyped-decorator]
+def _extend_worker(**_: Any) -> None:
+    import_module("rota.contrib.celery.intake").install()
+
+
+if "celery.worker.consumer" in sys.modules:  # a worker may load its transport after that signal
+    from celery.worker.consumer import Consumer
+
+    Consumer.Blueprint.default_steps.append("rota.contrib.celery.intake:Step")

@@ -1,0 +1,240 @@
+"""Makes an app of Rota from an app of Celery: a handler for each task, and a schedule for each entry of beat."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import sys
+from contextlib import contextmanager, suppress
+from functools import cache
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
+from celery.app.task import Context as Request
+from celery.app.trace import setup_worker_optimizations
+from celery.utils.time import rate
+from rota.contrib.celery import beat, commits, delivery, ends, messages, running
+from rota.contrib.celery.messages import name_of
+from rota.contrib.celery.sending import REVOKED
+from rota.contrib.celery.transport import is_broadcast, routes_of
+from rota.sched.apps.app import App
+from rota.sched.base import private_parts
+from rota.sched.base.errors import UsageError
+from rota.sched.client import default
+from rota.sched.handlers.context import Context  # noqa: TC002 - Rota reads the annotations of handlers
+from rota.sched.handlers.exceptions import RetryAfter
+from rota.sched.model.inheritance import ENVELOPE
+from rota.sched.model.limits import Limit
+from rota.sched.model.on_dead import DeadRun  # noqa: TC002 - as above
+from rota.sched.model.policy import Retry
+from rota.sched.timing.schedule import every
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from rota.sched.handlers.handler import Handler
+
+
+log = logging.getLogger("rota.celery")
+
+CANCEL_SECONDS = 30
+"""The time between two looks for tasks that were cancelled in Rota."""
+_OTHER_CODE = "If this worker has older code than others, or another project has the name of its app, run `rota apply` with the right code"
+_BY_CELERY = Retry(attempts=1_000_000_000, base=1, cap=60, on=RetryAfter)
+"""Celery decides about retries, and counts them."""
+_REPORTS = Retry(attempts=20, cap="10m")
+"""The result backend may be away for a while."""
+
+
+@cache
+def app_of(celery: Any) -> App:
+    """The app with the handlers of the tasks that Celery knows by now."""
+    private_parts.check()
+    app = App(app_name(celery))
+    if config := sys.modules.get("rota.contrib.django.config"):  # so `rota dev` does not open a store of its own
+        app.store = lambda: config.store_url(config.store_alias())
+    app.queues = {name_of(name) for name, queue in routes_of(celery).queues.items() if not is_broadcast(queue)}
+    app.launch = lambda start: import_module("rota.contrib.celery.launch").run_worker(celery, app, start)
+    _add_reports(app, celery)
+    add_tasks(app, celery)
+
+    @app.around_worker
+    def in_sandbox() -> Iterator[None]:
+        if default.sandbox_of(app) is not None:
+            setup_worker_optimizations(celery)
+            apply_schedules(celery, everything=True)
+        yield
+
+    return app
+
+
+@cache
+def with_schedules(celery: Any) -> App:
+    load(celery)
+    add_tasks(app := app_of(celery), celery)
+    beat.declare(app, celery)
+    return app
+
+
+def app_name(celery: Any) -> str:
+    """Projects without a name differ in their queues. With one name, they would end each other's schedules."""
+    return name_of(celery.main if celery.main not in {None, "__main__"} else celery.conf.task_default_queue)
+
+
+def load(celery: Any) -> None:
+    """Imports the modules of the tasks, as Celery's worker does."""
+    celery.set_current()
+    celery.set_default()
+    celery.loader.import_default_modules()
+    celery.finalize(auto=True)
+
+
+def django_variables() -> dict[str, str]:
+    """The settings of a Django project, as variables of the environment."""
+    config = sys.modules.get("rota.contrib.django.config")
+    return config.variables(config.values()) | {"ROTA_STORE": config.store_url(config.store_alias())} if config else {}
+
+
+def queue_names(celery: Any) -> list[str]:
+    """Celery's names of the app's queues, with those to which its tasks are routed."""
+    routes = routes_of(celery)
+    return [*{_queue_of(routes, task) for task in celery.tasks.values()}, *routes.queues]
+
+
+def _queue_of(routes: Any, task: Any) -> str:
+    """The queue to which a task goes without options."""
+    options = {name: value for name in ("queue", "exchange", "routing_key") if (value := getattr(task, name, None))}
+    with suppress(Exception):  # a router of the project may need the arguments
+        return str(routes.router.route(options, task.name, (), {}, task)["queue"].name)
+    return str(routes.app.conf.task_default_queue)
+
+
+def limit_of(task: Any) -> Limit | None:
+    """The task's `rota_limit`, or else its `rate_limit` for all workers together."""
+    if (limit := getattr(task, "rota_limit", None)) is not None:
+        return limit  # type: ignore[no-any-return]  # the handler checks it
+    if task.app.conf.worker_disable_rate_limits or not (per_second := rate(task.rate_limit)):
+        return None
+    return Limit(name_of(task.name), rate=per_second)
+
+
+def handler_of(celery: Any, name: str) -> Handler[..., Any]:
+    if name not in (app := app_of(celery)).handlers:  # a process of the pool may be older than the task
+        add_tasks(app, celery)
+    return app.handlers[name]
+
+
+def add_tasks(app: App, celery: Any, report_to: Collection[str] = ()) -> None:
+    """Brings the handlers up to date. report_to: the queues of the worker, one of which gets the reports of its dead runs."""
+    routes = routes_of(celery)
+    for name, task in sorted(celery.tasks.items(), key=lambda item: (item[0].startswith("celery."), item[0])):
+        if (known := app.handlers.get(name_of(name))) is None:
+            _add_task(app, task, name_of(_queue_of(routes, task)))
+        elif (other := getattr(getattr(known, "task", None), "name", known.name)) != name:
+            raise UsageError(f"the tasks {other} and {name} would both be the handler {known.name}: rename one")
+        else:
+            known.limit = limit_of(task)  # remote control can change a rate
+    if report_to and app.dead_handler and app.dead_handler.queue not in report_to:
+        app.dead_handler.queue = min(report_to)
+
+
+def _add_task(app: App, task: Any, queue: str) -> None:
+    def run(ctx: Context, /, **arguments: Any) -> Any:
+        return running.run(task, ctx, arguments)
+
+    if (key := getattr(limit := limit_of(task), "key", None)) not in {None, "tenant"}:
+        run.__signature__ = _with_key(inspect.signature(run), task, str(key))  # type: ignore[attr-defined]
+    run.__doc__, vars(run)["task"] = task.__doc__, task
+    options: Any = {"queue": queue, "retry": _BY_CELERY, "timeout": task.time_limit or None, "limit": limit}
+    handler = app.handler(name=name_of(task.name), **options)(run)
+    builtin = task.name.startswith("celery.")  # these only send other tasks, and a chord would hang without them
+    handler.hosted, handler.repeatable = True, bool(builtin or task.acks_late)
+
+
+def _with_key(signature: inspect.Signature, task: Any, key: str) -> inspect.Signature:
+    """Shows the argument by which a limit counts, with its default. If the task lacks it, the handler says so."""
+    own = inspect.signature(task.run).parameters
+    if key not in own and not any(each.kind is each.VAR_KEYWORD for each in own.values()):
+        return signature
+    given = own[key].default if key in own and own[key].default is not inspect.Parameter.empty else None
+    ctx, more = signature.parameters.values()
+    return signature.replace(
+        parameters=[ctx, inspect.Parameter(key, inspect.Parameter.KEYWORD_ONLY, default=given), more]
+    )
+
+
+def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
+    """Adds the handlers that tell Celery of the ends that it has not seen. They run in its pool, because they call the project's hooks."""
+    how: Any = {"queue": name_of(celery.conf.task_default_queue), "retry": _REPORTS}
+
+    def request_of(message: messages.Message, headers: dict[str, Any]) -> Request:
+        answer = {name: message.properties.get(name) for name in ("reply_to", "correlation_id")}
+        return Request({**headers, **message.embed, **answer, "args": message.args, "kwargs": message.kwargs})
+
+    @app.on_dead
+    @app.handler(name="celery-failed", **how)
+    def failed(ctx: Context, dead: DeadRun) -> None:
+        task = getattr(app.handlers.get(dead.handler), "task", None)
+        if ends.REPORTED in (dead.traceback or "") or not (task or ENVELOPE in dead.args):
+            return
+        if commits.has_succeeded(dead.run):
+            return
+        try:
+            message = messages.unpack(dead.args, ctx.meta, celery.conf.accept_content)
+        except Exception:  # noqa: BLE001 - the task could not read it either
+            if not messages.checksum(dead.args).items() <= ctx.meta.items():
+                return
+            message = messages.Message(
+                [], {}, {}, *(messages.headers_of(dead.args, p) for p in ("headers", "properties"))
+            )
+        headers, _, route = (
+            delivery.fields_of(task, message, dead.run, dead.queue) if task else (message.headers, {}, {})
+        )
+        ends.failed(celery, task, request_of(message, headers | {"delivery_info": route}), dead)
+
+    @app.handler(name=REVOKED, **how)
+    def revoked(ctx: Context, arguments: dict[str, Any], reason: str) -> None:
+        message = messages.unpack(arguments, ctx.meta, celery.conf.accept_content)
+        ends.revoked(celery, request_of(message, message.headers), reason)
+
+    @app.handler(name=commits.SUCCEEDED, **how)
+    def succeeded(ctx: Context, task: str, sealed: dict[str, Any]) -> None:
+        commits.store_result(celery, task, sealed, ctx.meta)
+
+    @app.handler(name="celery-find-cancels", queue=how["queue"], retry=Retry(attempts=1))
+    def find_cancels(ctx: Context) -> int:
+        return ends.find_cancels(ctx, {name for name, h in app.handlers.items() if hasattr(h, "task")}, app.queues)
+
+    for handler in app.handlers.values():
+        handler.hosted, handler.thread_hook = True, _fresh_connections
+    if celery.conf.result_backend:
+        app.schedule(_cancels_name(app), find_cancels.call(), every(CANCEL_SECONDS, overlap="skip"))
+
+
+def _cancels_name(app: App) -> str:
+    return name_of(f"{app.name}-find-cancels")
+
+
+@contextmanager
+def _fresh_connections() -> Iterator[None]:
+    """Celery closes Django's old connections only around tasks."""
+    django = None if default.sandbox_of(None) else sys.modules.get("django.db")
+    try:
+        yield
+    finally:
+        if django and sys.modules["django.conf"].settings.configured:
+            django.close_old_connections()
+
+
+def apply_schedules(celery: Any, *, everything: bool) -> None:
+    """Stores the schedules, as beat reads its own at each start. Without `everything`, the project's beat keeps its entries."""
+    app = whole = app_of(celery)
+    if not everything:
+        app = App(whole.name)
+        app.schedules = {name: each for name, each in whole.schedules.items() if name == _cancels_name(app)}
+    if celery.conf.broker_transport_options.get("apply_schedules", True) and (everything or app.schedules):
+        for each in default.clients_of(None).blocking.apply(app, prune=everything):
+            if each.what in {"changed", "removed"}:
+                log.warning("schedule %s: %s. %s", each.name, each.what, _OTHER_CODE)
+            else:
+                log.info("schedule %s: %s", each.name, each.what)

@@ -1,0 +1,98 @@
+"""Turns an attempt into the message that Celery's worker would have got from a broker."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any
+from uuid import NAMESPACE_URL, uuid5
+
+import kombu
+from celery.utils.saferepr import saferepr
+from celery.worker import state
+from kombu import serialization
+from rota.contrib.celery import commits, messages, sending
+from rota.sched.client import default
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.inheritance import ENVELOPE
+from rota.workers.attempts.attempt import NOT_REPEATED
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.contrib.celery.messages import Message
+    from rota.workers.attempts.attempt import Attempt
+
+
+def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> Any:
+    """Raises NoRetry if the task must not run.
+
+    started: its code has started before, under a worker that has not ended it.
+    around: the channel and the delivery tag.
+    """
+    run, conf, arguments = attempt.run, task.app.conf, attempt.arguments()
+    if started and run.losses and not (attempt.handler.repeatable or commits.committed(attempt.checkpoint)):
+        raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
+    message = messages.unpack(arguments, attempt.policy.meta or {}, conf.accept_content)
+    _check_key(task, attempt, arguments, message)
+    headers, properties, route = fields_of(task, message, str(run.key), attempt.delivered.queue)
+    headers["retries"] += run.attempt - 1
+    if attempt.policy.timeout is not None:  # an operator may have changed it
+        headers["timelimit"] = [attempt.policy.timeout, (headers["timelimit"] or [None, None])[1]]
+    _adjust_times(headers, message, attempt)
+    if "id" not in message.headers and run.attempt > 1 and sending.is_revoked(headers["id"]):
+        state.revoked.add(headers["id"])  # no key leads to the run of a tick
+    accepted = serialization.prepare_accept_content(conf.accept_content)
+    if (whole := arguments.get(ENVELOPE, {}).get("body")) and whole["type"] in accepted:
+        kind, encoding, body = whole["type"], whole["encoding"], messages.bytes_of(whole)
+    else:
+        headers.pop("compression", None)
+        kind, encoding, body = serialization.dumps(
+            message.body, "json" if messages.JSON in accepted else task.serializer
+        )
+    return kombu.Message(
+        body,
+        content_type=kind,
+        content_encoding=encoding,
+        headers=headers,
+        properties={**properties, "delivery_tag": around.get("delivery_tag")},
+        delivery_info={**route, "redelivered": started or bool(run.losses)},
+        accept=accepted,
+        **around,
+    )
+
+
+def fields_of(task: Any, message: Message, run: str, queue: str) -> tuple[dict[str, Any], ...]:
+    """The headers, the properties and the route. A job that Celery has not sent, such as a tick, gets an id that follows from its run."""
+    headers, properties = {**dict.fromkeys(messages.OPTIONAL), **message.headers}, dict(message.properties)
+    if "id" not in headers:
+        usual = messages.usual({"id": (task_id := str(uuid5(NAMESPACE_URL, run)))})
+        shown = {"argsrepr": saferepr(tuple(message.args)), "kwargsrepr": saferepr(message.kwargs)}
+        headers, properties = {**usual[0], **shown, **headers, "id": task_id}, usual[1] | properties
+    route = {"exchange": properties.pop("exchange", ""), "routing_key": properties.pop("routing_key", None)}
+    if not route["exchange"] and messages.name_of(route["routing_key"] or "-") != queue:  # an operator has moved it
+        route["routing_key"] = next((name for name in task.app.amqp.queues if messages.name_of(name) == queue), queue)
+    return headers | {"task": task.name}, properties, route
+
+
+def _adjust_times(headers: dict[str, Any], message: Message, attempt: Attempt) -> None:
+    """Rota has decided that the task is due. A task that someone has redriven runs although it has expired."""
+    now, key = datetime.now(UTC), attempt.run.key
+    if (eta := sending.instant(headers["eta"])) and eta > now:
+        headers["eta"] = now.isoformat()
+    due = datetime.fromisoformat(key.scheduled_for)
+    if message.lifetime is not None:
+        headers["expires"] = (due + timedelta(seconds=message.lifetime)).isoformat()
+    if (expires := sending.instant(headers["expires"])) and expires < now:
+        runs = default.clients_of(None).blocking.get(key.job_id).runs
+        if any(run["lineage"] and sending.instant(run["scheduled_for"]) == due for run in runs):
+            headers["expires"] = None
+
+
+def _check_key(task: Any, attempt: Attempt, arguments: Mapping[str, Any], message: Message) -> None:
+    key = getattr(attempt.handler.limit, "key", None)
+    given = (*sending.parameters(task)[: len(message.args)], *message.kwargs) if key not in {None, "tenant"} else ()
+    if key in given and key not in arguments:
+        raise NoRetry(
+            f"the task's limit counts by {key}, which the job does not show by that name: "
+            f"send the task again with {key}=..., as JSON and without compression"
+        )

@@ -1,0 +1,337 @@
+"""The part of Rota in the main process of Celery's worker. It keeps a bridge (`rota.workers.hosted`), and delivers its runs as messages.
+
+It delivers a task only when the pool has room, because Celery cannot give one back. A task that waits too long returns to its queue.
+A bridge serves one set of queues and tasks. If they change, it retires, and a new one starts.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+import os
+import select
+import socket
+import threading
+import time
+from collections import deque
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from subprocess import TimeoutExpired
+from typing import TYPE_CHECKING, Any
+
+from celery import bootsteps
+from celery.exceptions import TaskRevokedError
+from celery.worker import state
+from celery.worker.consumer import Consumer, Gossip, Mingle
+from rota.contrib.celery import adoption, delivery, ends
+from rota.contrib.celery.pooled import Taken, Ticket
+from rota.contrib.celery.transport import LOOK_SECONDS
+from rota.sched.base.errors import Unreachable
+from rota.sched.base.weights import parse_queues
+from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.member.lifecycle import EXIT_SECONDS, Backoff
+from rota.sched.member.settings import Settings
+from rota.sched.model.attempts import entry
+from rota.workers.hosted import host
+from rota.workers.hosted.line import Order, Spec
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
+
+log = logging.getLogger("rota.celery")
+
+HOLD_SECONDS = 1.0
+"""The longest time that a task waits for room in the pool."""
+_numbers = itertools.count()
+
+
+@dataclass
+class Launch:
+    """What `rota worker` and `rota dev` ask of the worker, and learn from it. `loads`, `prepare` and `main` are those of its `Spec`.
+
+    queues: those of Rota's own handlers.
+    error, value: why a bridge has ended the worker.
+    """
+
+    settings: Settings
+    queues: Collection[str]
+    loads: bool
+    prepare: Callable[[], None]
+    main: Callable[..., Any] | None
+    intake: Intake | None = None
+    error: Exception | None = None
+    value: Any = None
+
+
+def install() -> None:
+    Consumer.Blueprint.default_steps.append(f"{__name__}:Step")
+
+
+for _step in (Gossip, Mingle):
+    _step.compatible_transports = {*_step.compatible_transports, "rota"}
+
+
+class Step(bootsteps.StartStopStep):  # type: ignore[misc]  # Celery has no types
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+
+    def include_if(self, consumer: Any) -> bool:
+        return bool(consumer.conninfo.transport.driver_type == "rota")
+
+    def create(self, consumer: Any) -> Intake:
+        return Intake(consumer)
+
+    def register_with_event_loop(self, _: Any, hub: Any) -> None:
+        self.obj.attach(hub)
+
+    def shutdown(self, _: Any) -> None:
+        self.obj.close()
+
+
+class Intake:
+    def __init__(self, consumer: Any) -> None:
+        self._consumer, self._celery, self._pool = consumer, consumer.app, consumer.pool
+        self._launch: Launch | None = getattr(self._celery, "rota_launch", None)
+        self._app = adoption.app_of(self._celery)  # before the pool forks
+        if self._launch is None:
+            self._settings = Settings.from_env(os.environ | adoption.django_variables()).need("store", "broker")
+        else:
+            self._settings, self._launch.intake = self._launch.settings, self
+        consumer.disable_rate_limits = True  # they are limits of Rota
+        self._apply, self._pool.apply_async = self._pool.apply_async, self._apply_async
+        self.consumers: dict[str, tuple[Any, Callable[[Any], None]]] = {}
+        """The channel and the callback of each queue."""
+        self._bridges: dict[socket.socket, host.BridgeProcess] = {}
+        self._held: deque[Taken] = deque()
+        self._given: dict[str, Taken] = {}
+        """The attempts that Celery has, by their delivery tags."""
+        self._woken, self._waker = socket.socketpair()
+        self._waker.setblocking(False)
+        self._transport: Any = None
+        self._hub: Any = None
+        self._timer: Any = None
+        self._serves: object = None
+        self._bridges_started = 0
+        self._room, self._check_at, self._backoff, self._thread = 0, 0.0, Backoff(1.0, 30.0), 0
+
+    # The bootstep.
+
+    def start(self) -> None:
+        self._transport, self._thread = self._consumer.connection.transport, threading.get_ident()
+        self._transport.intake = self
+        adoption.apply_schedules(self._celery, everything=self._launch is not None)
+
+    def attach(self, hub: Any) -> None:
+        self._hub, self._timer = hub, hub.call_repeatedly(LOOK_SECONDS, self._tick)
+        for each in (self._woken, *self._bridges):
+            hub.add_reader(each, self._read, each)
+        hub.call_soon(self._tick)
+
+    def stop(self) -> None:
+        """Takes no more runs. Those in the pool go on, however long they take."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._retire()
+        self.consumers.clear()
+        self._transport, self._check_at = None, 0.0
+
+    def drain(self) -> None:
+        """Limits the time for Rota's own handlers. A signal's handler may call this."""
+        for bridge in list(self._bridges.values()):
+            bridge.send("drain")
+
+    def abandon(self) -> None:
+        for taken in list(self._given.values()):
+            taken.abandon("its worker was stopped")
+
+    def close(self) -> None:
+        """Waits until the bridges have stored the last ends."""
+        self.stop()
+        self.abandon()
+        self._hub, deadline = None, time.monotonic() + self._settings.drain_timeout + EXIT_SECONDS
+        for each in self._bridges:
+            with suppress(OSError):
+                each.shutdown(socket.SHUT_WR)
+        while self._bridges and time.monotonic() < deadline:
+            self.wait(LOOK_SECONDS)
+
+    def wait(self, seconds: float) -> None:
+        """One turn of a worker that has no event loop."""
+        self._tick()
+        for each in select.select([self._woken, *self._bridges], [], [], seconds)[0]:
+            self._read(each)
+
+    # Bridges.
+
+    def _tick(self) -> None:
+        if self._transport is None:
+            return
+        self._transport.look()
+        now, settings = time.monotonic(), self._settings
+        for taken in [each for each in self._held if each.since < now - HOLD_SECONDS]:
+            self._held.remove(taken)
+            self._give_back(taken)
+        for taken in list(self._given.values()):
+            if taken.bridge.died and taken.bridge.died + settings.lease - 2 * settings.beat < now:
+                taken.abandon("the process that renewed its lease has died")
+        if now >= self._check_at:
+            self._check_at, self._room = now + 1, self._consumer.controller.max_concurrency or self._pool.num_processes
+            rates = [(name, self._celery.tasks[name].rate_limit) for name in self._consumer.strategies]
+            if (
+                serves := ({*self.consumers, *(self._launch.queues if self._launch else ())}, self._room, rates)
+            ) != self._serves:
+                self._retire()
+                self._serves = serves
+                if serves[0] and self._room:
+                    self._start_bridge(serves[0])
+
+    def _start_bridge(self, queues: Collection[str]) -> None:
+        adoption.add_tasks(self._app, self._celery, report_to=self.consumers)
+        weights, launch = parse_queues(self._settings.queues), self._launch
+        words = tuple(f"{queue}:{weights[queue]}" if weights.get(queue) else queue for queue in queues)
+        settings = replace(self._settings, queues=words, concurrency=min(self._room, 10_000))
+        solo = self._pool.__module__.endswith(".solo")  # it could not give a task back while it runs another
+        more = (launch.loads, launch.prepare, launch.main) if launch else ()
+        bridge = host.BridgeProcess(Spec(settings, self._app.name, host.describe(self._app), not solo, *more))
+        self._bridges[bridge.socket] = bridge
+        self._bridges_started += 1
+        if self._hub is not None:
+            self._hub.add_reader(bridge.socket, self._read, bridge.socket)
+
+    def _retire(self) -> None:
+        self._serves = None
+        while self._held:
+            self._give_back(self._held.pop())
+        for taken in [each for each in list(self._given.values()) if each.pool is None]:
+            self._give_back(taken)
+        for bridge in [each for each in self._bridges.values() if not each.retired]:
+            bridge.retired = True
+            bridge.send("retire", [each.number for each in list(self._given.values()) if each.bridge is bridge])
+
+    def _read(self, ready: socket.socket) -> None:
+        if ready is self._woken:
+            ready.recv(4096)
+        elif (received := (bridge := self._bridges[ready]).receive()) is None:
+            self._bury(bridge)
+        else:
+            for kind, *values in received:
+                getattr(self, f"_on_{kind}")(bridge, *values)
+        self._deliver()
+
+    def _bury(self, bridge: host.BridgeProcess) -> None:
+        if self._hub is not None:
+            self._hub.remove(bridge.socket)
+        del self._bridges[bridge.socket]
+        bridge.socket.close()
+        with suppress(TimeoutExpired):
+            bridge.process.wait(1)
+        if bridge.process.returncode:
+            bridge.store_ends()
+        if not bridge.retired:
+            self._retire()
+            self._check_at = time.monotonic() + self._backoff.pause()
+            if bridge.process.returncode:
+                log.warning("Rota's process beside this worker has ended with the code %s", bridge.process.returncode)
+
+    def _on_run(self, bridge: host.BridgeProcess, number: int, order: Order) -> None:
+        if not bridge.retired:
+            self._backoff.reset()
+            taken = Taken(bridge, number, f"rota:{next(_numbers)}", Ticket(order, self._celery), self._ended)
+            self._held.appendleft(taken) if order.run.paced else self._held.append(taken)
+
+    def _on_cancel(self, bridge: host.BridgeProcess, number: int) -> None:
+        if self._transport is not None:
+            self._transport.look(at_once=True)  # a revoke may name a signal
+        if taken := self._find(bridge, number):
+            taken.cancel() if taken.pool else self._give_back(taken)
+
+    def _on_kill(self, bridge: host.BridgeProcess, number: int) -> None:
+        if taken := self._find(bridge, number):
+            taken.abandon("its worker has lost its lease") if taken.pool else self._give_back(taken)
+
+    def _on_log(self, _: object, name: str, level: int, text: str) -> None:
+        logging.getLogger(name).log(level, "%s", text)
+
+    def _on_worn(self, _: object) -> None:
+        self._serves = None
+
+    def _on_failed(self, _: object, error: Exception) -> None:
+        """Like Celery, it waits for a server that is away. `rota worker` does so only after its start."""
+        if self._launch is None or (isinstance(error, Unreachable) and self._bridges_started > 1):
+            log.error("Rota cannot serve this worker: %s", error)
+            if isinstance(error, Unreachable):
+                return
+        else:
+            self._launch.error = error
+        state.should_stop = 1
+
+    def _on_leave(self, _: object, value: Any) -> None:
+        assert self._launch is not None
+        self._launch.value, state.should_stop = value, 0
+
+    def _find(self, bridge: host.BridgeProcess, number: int) -> Taken | None:
+        everyone = (*self._held, *self._given.copy().values())
+        return next((each for each in everyone if each.bridge is bridge and each.number == number), None)
+
+    # Tasks.
+
+    def _deliver(self) -> None:
+        while self._held and len(self._given) < self._room:
+            if (taken := self._held.popleft()).over:
+                continue
+            order, attempt = taken.ticket.order, taken.ticket.attempt
+            self._given[tag := taken.tag] = taken
+            if (task := getattr(attempt.handler, "task", None)) is None:
+                if not self._pool.num_processes:  # Celery's autoscaler knows nothing of this run
+                    self._pool.grow()
+                taken.enter(self._pool, self._apply)
+            elif (consumer := self.consumers.get(order.queue) or self._any_consumer(order.queue)) is None:
+                self._give_back(taken)
+            else:
+                try:
+                    message = delivery.message_of(
+                        task, attempt, started=order.started, channel=consumer[0], delivery_tag=tag
+                    )
+                except Exception as error:  # noqa: BLE001 - a serializer may raise anything
+                    taken.end(host.end_of(attempt, None, error))
+                else:
+                    consumer[1](message)
+
+    def _any_consumer(self, queue: str) -> tuple[Any, Callable[[Any], None]] | None:
+        """A task may be in a queue of Rota's own handlers."""
+        return next(iter(self.consumers.values()), None) if self._launch and queue in self._launch.queues else None
+
+    def _apply_async(self, function: Any, args: Any = None, kwargs: Any = None, **options: Any) -> Any:
+        """Takes the place of the pool's method. Broadcasts, and what the project itself gives to the pool, pass through."""
+        request = getattr(options.get("callback"), "__self__", None) or state.requests.get(
+            options.get("correlation_id")
+        )
+        if not str(tag := getattr(getattr(request, "message", None), "delivery_tag", "")).startswith("rota:"):
+            return self._apply(function, args, kwargs, **options)
+        if (taken := self._given.get(tag)) is None:  # it has returned to its queue meanwhile
+            state.task_ready(request)
+            raise TaskRevokedError(request.id)
+        taken.request = request
+        return taken.enter(self._pool, self._apply, (function, *args), **options)
+
+    def settled(self, tag: str, how: str) -> None:
+        """Celery has acknowledged or rejected a message. That decides only about one that has not reached the pool."""
+        if (taken := self._given.get(tag)) is None or taken.pool is not None:
+            return
+        if how == "requeue":
+            self._give_back(taken)
+        elif how == "ack":
+            taken.end(ends.discarded(taken.ticket.attempt))
+        else:
+            taken.end(host.end_of(taken.ticket.attempt, None, NoRetry("Celery's worker has rejected it: see its log")))
+
+    def _give_back(self, taken: Taken) -> None:
+        note = entry(taken.ticket.order.run.attempt, "WorkerBusy", "its worker had no room for it")
+        taken.end(taken.ticket.attempt.end("release", error=note))
+
+    def _ended(self, taken: Taken) -> None:
+        self._given.pop(taken.tag, None)
+        if self._hub is not None and threading.get_ident() == self._thread:
+            self._hub.call_soon(self._deliver)
+        else:
+            with suppress(OSError):  # it is awake
+                self._waker.send(b"!")

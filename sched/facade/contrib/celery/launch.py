@@ -1,0 +1,110 @@
+"""Starts Celery's own worker for `rota worker` and `rota dev`, with their settings."""
+
+from __future__ import annotations
+
+import logging
+import multiprocessing
+import os
+import threading
+from typing import TYPE_CHECKING, Any
+
+from celery import platforms, signals
+from rota.contrib.celery.adoption import queue_names
+from rota.contrib.celery.intake import Launch
+from rota.contrib.celery.messages import name_of
+from rota.contrib.celery.transport import TRANSPORT
+from rota.sched.apps.several_apps import queues_of
+from rota.sched.base.weights import parse_queues
+from rota.sched.client import default
+from rota.sched.member.lifecycle import end_after
+
+if TYPE_CHECKING:
+    from rota.sched.apps.app import App
+    from rota.workers.hosted.host import Start
+
+log = logging.getLogger("rota.celery")
+
+
+def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
+    """Returns the exit code, and the value of `start.main`. Each further app of Celery gets a worker in a fork."""
+    settings, others = start.settings, [each for each in start.apps if each is not own]
+    forks = [
+        multiprocessing.get_context("fork").Process(target=each.launch, args=[start._replace(apps=[each], main=None)])
+        for each in others
+        if each.launch
+    ]
+    for each in forks:
+        each.start()
+    os.environ["ROTA_STORE"] = settings.store  # a pool may spawn its processes
+    default.use_store(settings.store)
+    client = default.clients_of(None).blocking
+    client.run(client.store.identity())  # fails at once if the store is not usable
+    client.close()
+    natives = [each for each in others if not each.launch]
+    loads = bool(natives or start.main or own.worker_hooks[1:] or not all(h.hosted for h in own.handlers.values()))
+    queues = {h.queue for h in own.handlers.values() if not h.hosted}.union(*map(queues_of, natives))
+    launch = celery.rota_launch = Launch(settings, () if settings.queues else queues, loads, start.prepare, start.main)
+    stops: list[object] = []
+
+    def drain(**_: Any) -> None:
+        """Celery would wait for its tasks for ever."""
+        if not stops:
+            stops.append(
+                timer := threading.Timer(max(settings.drain_timeout - 3, settings.drain_timeout / 2) - 0.2, abandon)
+            )
+            timer.daemon = True
+            timer.start()
+            end_after(settings.drain_timeout)
+            for each in forks:
+                each.terminate()
+            if launch.intake is not None:
+                launch.intake.drain()
+
+    def abandon() -> None:
+        if launch.intake is not None:
+            launch.intake.abandon()
+
+    signals.worker_shutting_down.connect(drain)
+    try:
+        code = celery.start(_words(celery, own, start))
+    finally:
+        for each in forks:
+            each.terminate()
+            each.join()
+    if launch.error is not None:
+        raise launch.error
+    return 0 if stops else code or 0, launch.value
+
+
+def _words(celery: Any, own: App, start: Start) -> list[str]:
+    """Prepares the app, and returns the command line. What the user has not chosen is left to the app's settings."""
+    settings, conf = start.settings, celery.conf
+    celery.set_current()
+    celery.set_default()
+    conf.broker_transport, platforms.C_FORCE_ROOT = TRANSPORT, True
+    logging.getLogger("rota").setLevel(settings.log_level.upper())
+    words = ["worker", "--without-gossip"]
+    if start.keeps_logging:
+        signals.setup_logging.connect(lambda **_: None, weak=False)
+        words.insert(0, "--quiet")
+    if "log_level" in start.chosen:
+        words += ["--loglevel", settings.log_level]
+    if "concurrency" in start.chosen or settings.processes > 1:
+        each = settings.concurrency if "concurrency" in start.chosen else conf.worker_concurrency
+        words += ["--concurrency", str(settings.processes * (each if isinstance(each, int) else os.cpu_count() or 2))]
+    pool = conf.worker_pool if isinstance(conf.worker_pool, str) else conf.worker_pool.__module__
+    if "gevent" in pool or "eventlet" in pool:  # their patches have to come before the project's imports
+        words += ["--pool", pool := "threads"]
+    if settings.replaces_processes and ("thread" in pool or "solo" in pool):
+        log.warning("the pool %s replaces no processes, so --max-runs and --max-memory do not hold for its tasks", pool)
+    words += ["--max-tasks-per-child", str(settings.max_runs)] if settings.max_runs else []
+    words += ["--max-memory-per-child", str(settings.max_memory // 1024)] if settings.max_memory else []
+    if settings.queues:
+        known = {name_of(name): name for name in queue_names(celery)}
+        conf.task_create_missing_queues = True
+        words += ["--queues", ",".join(known.get(queue, queue) for queue in parse_queues(settings.queues))]
+    elif routed := sorted({h.queue for h in own.handlers.values() if h.hosted} - own.queues):
+        log.warning(
+            "like Celery's, this worker leaves the queues %s to others, unless you give --queue", ", ".join(routed)
+        )
+    return words

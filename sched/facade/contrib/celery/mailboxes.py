@@ -1,0 +1,74 @@
+"""Keeps Celery's short-lived queues in the store: those of commands, replies, events, broadcasts and `rpc://` results.
+
+Such a queue is a mailbox with a lease, which its consumer renews. A message that no mailbox listens to is not stored.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from kombu.utils import json as kombu_json
+from rota.contrib.celery.sending import quickly
+from rota.sched.base.chance import CHANCE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+LEASE_SECONDS, LETTER_SECONDS, RESULT_SECONDS = 60.0, 300.0, 86_400.0
+"""The shortest lease, and how long a message waits for its consumer. A result waits longer, and so does its mailbox."""
+
+
+@dataclass
+class _Box:
+    name: str
+    arguments: Mapping[str, Any]
+    durable: bool
+    bindings: list[tuple[str, str]] = field(default_factory=list)
+    renew_at: float = 0.0
+    pid: int = field(default_factory=os.getpid)
+
+    def keep(self) -> None:
+        asked = (self.arguments.get("x-message-ttl" if self.bindings else "x-expires") or 0) / 1000
+        seconds = max(LEASE_SECONDS, asked or (0 if self.bindings else RESULT_SECONDS))
+        if (now := time.monotonic()) >= self.renew_at:
+            quickly(lambda store: store.keep_mailbox(self.name, self.bindings, seconds))
+            self.renew_at = now + LEASE_SECONDS / 3
+
+
+class Mailboxes(dict[str, _Box]):
+    """The mailboxes that one connection has declared, by the names of their queues."""
+
+    def declare(self, queue: str, arguments: Mapping[str, Any], *, durable: bool) -> None:
+        """A worker must not get the commands for a dead one of the same name, so their mailboxes differ."""
+        own = f"{queue[-200:]}:{CHANCE.getrandbits(48):x}" if queue.endswith(".pidbox") else queue
+        self.setdefault(queue, _Box(own, arguments, durable)).keep()
+
+    def bind(self, queue: str, exchange: str, key: str) -> None:
+        if (exchange, key) not in (box := self[queue]).bindings:
+            box.bindings.append((exchange, key))
+            box.renew_at = 0
+            box.keep()
+
+    def drop(self, queue: str) -> None:
+        if (box := self.pop(queue)).pid == os.getpid():
+            quickly(lambda store: store.drop_mailbox(box.name))
+
+    def count(self, queue: str) -> int:
+        return int(quickly(lambda store: store.count_letters(self[queue].name)))
+
+    def take(self, queues: Iterable[str], most: int) -> list[tuple[str, Any]]:
+        """Returns the oldest messages, each with its queue."""
+        names = {self[queue].name: queue for queue in queues if queue in self}
+        for queue in names.values():
+            self[queue].keep()
+        letters = quickly(lambda store: store.take_letters(list(names), most)) if names else []
+        return [(names[name], kombu_json.loads(body)) for name, body in letters]
+
+
+def post(message: Mapping[str, Any], exchange: str, fits: Callable[[str], bool] | str) -> int:
+    """Returns the number of mailboxes that have got the message."""
+    body, seconds = kombu_json.dumps(message), LETTER_SECONDS if exchange else RESULT_SECONDS
+    return int(quickly(lambda store: store.post(exchange, fits, body, seconds)))

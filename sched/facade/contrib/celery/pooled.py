@@ -1,0 +1,172 @@
+"""Follows an attempt through the pool of Celery's worker, from `apply_async` to the first of its callbacks that ends it."""
+
+from __future__ import annotations
+
+import signal
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from billiard.einfo import ExceptionInfo
+from celery import current_app
+from celery.exceptions import TimeLimitExceeded, WorkerLostError
+from celery.worker import state
+from rota.contrib.celery import adoption, commits, ends
+from rota.contrib.celery.running import REQUEUE_SECONDS, TRACED, Traced
+from rota.sched.handlers.exceptions import Snooze
+from rota.workers.hosted import host
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rota.sched.model.attempts import End
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.hosted.line import Order
+
+
+@dataclass(eq=False)
+class Ticket:
+    """An attempt on its way to the pool. A thread gets this very object, and so sees a cancel. A process gets a copy."""
+
+    order: Order
+    celery: Any = current_app
+
+    @cached_property
+    def attempt(self) -> Attempt:
+        celery = getattr(self.celery, "_get_current_object", lambda: self.celery)()
+        return host.attempt_of(self.order, adoption.handler_of(celery, self.order.run.handler))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Ticket, (self.order,)
+
+
+class _Returned(NamedTuple):
+    end: End | None
+    outcome: Any
+
+
+def _in_pool(ticket: Ticket, function: Callable[..., Any] | None = None, *args: Any) -> _Returned:
+    """Runs in the pool. The handlers that report ends have no `function` of Celery."""
+    traced = function and Traced(function, args)
+    before = TRACED.set(traced)
+    try:
+        end = None if ticket.attempt.lost else host.execute(ticket.attempt)
+    finally:
+        TRACED.reset(before)
+    if traced and traced.escaped:
+        raise traced.escaped
+    return _Returned(end, traced and traced.outcome)
+
+
+@dataclass(eq=False)
+class Taken:
+    """An attempt that a worker has got from a bridge.
+
+    tag: the delivery tag of its message.
+    ended: is called once, in any thread, when the attempt needs no place in the pool any more.
+    request: Celery's, once the task is in the pool.
+    silent: Celery must not report its end, because its run goes on elsewhere, or Rota reports it.
+    """
+
+    bridge: host.BridgeProcess
+    number: int
+    tag: str
+    ticket: Ticket
+    ended: Callable[[Taken], None]
+    since: float = field(default_factory=time.monotonic)
+    pool: Any = None
+    request: Any = None
+    pid: int | None = None
+    requeued: bool = False
+    silent: bool = False
+    over: bool = False
+
+    def enter(self, pool: Any, apply: Callable[..., Any], words: tuple[Any, ...] = (), **options: Any) -> Any:
+        """Calls the pool's `apply_async` for a function of Celery and its arguments."""
+        self.pool, self._callbacks = pool, options
+        if self.request is not None:  # Celery's loop would pass a reject on too late
+            reject = self.request.on_reject
+            self.request.on_reject = lambda *args: (setattr(self, "requeued", args[2]), reject(*args))
+        own = {"accept_callback": self._accepted, "callback": self._returned, "error_callback": self._failed}
+        return apply(_in_pool, (self.ticket, *words), **options | own | {"timeout_callback": self._timed_out})
+
+    def _tell_celery(self, name: str, *args: Any) -> None:
+        if self.request is not None:
+            state.task_ready(self.request) if self.silent else self._callbacks[name](*args)
+
+    def _accepted(self, pid: int, when: float) -> None:
+        self.pid = pid
+        self.bridge.send("started", self.number)
+        self._tell_celery("accept_callback", pid, when)
+        if self.silent:
+            self._kill()
+
+    def _returned(self, value: Any, **_: Any) -> None:
+        if isinstance(value, ExceptionInfo):
+            return self._failed(value)
+        end, outcome = value if isinstance(value, _Returned) else (None, value)
+        self.silent |= outcome is None
+        try:
+            self._tell_celery("callback", outcome)
+        finally:
+            self._finish(end, WorkerLostError("the pool has stopped the task"))
+
+    def _failed(self, info: Any) -> None:
+        self._died(ends.error_of(info), "error_callback", info)
+
+    def _timed_out(self, soft: bool, timeout: float) -> None:  # noqa: FBT001 - as in Celery
+        if soft:
+            self._tell_celery("timeout_callback", soft, timeout)
+        else:
+            self._died(TimeLimitExceeded(timeout), "timeout_callback", soft, timeout)
+
+    def _died(self, error: BaseException, *callback: Any) -> None:
+        if self.request and not (self.over or self._revoked) and commits.has_committed(self.ticket.order.run.key):
+            self.silent = self.requeued = True
+        try:
+            self._tell_celery(*callback)
+        finally:
+            self._finish(None, error)
+
+    @property
+    def _revoked(self) -> bool:
+        return bool(self.request and self.request._already_revoked)  # noqa: SLF001 - see docs/reference/private-parts.md
+
+    def _finish(self, end: End | None, error: BaseException) -> None:
+        attempt, request = self.ticket.attempt, self.request
+        if end is not None and (end.kind == "completed" or not (self.requeued or self._revoked)):
+            self.end(end)
+        elif self._revoked:
+            self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))
+        elif self.requeued or (request and not request.acknowledged):
+            self.end(host.end_of(attempt, None, Snooze(REQUEUE_SECONDS)), noted=self.pid is not None)
+        else:
+            unheard = self.silent or not request or state.should_terminate or request._already_cancelled  # noqa: SLF001 - as above
+            self.end(host.end_of(attempt, None, error if unheard else ends.reported(error)))
+
+    def end(self, end: End, *, noted: bool = False) -> None:
+        if not self.over:
+            self.over = True
+            self.bridge.end(self.number, end, noted=noted)
+            self.ended(self)
+
+    def cancel(self) -> None:
+        """Carries out a request to stop a task in the pool, unless Celery has. A thread can only look at `ctx.cancelled`."""
+        self.ticket.attempt.cancelled = True
+        if self.request is not None and not self._revoked:
+            with suppress(NotImplementedError):
+                self.request.terminate(self.pool, signal.SIGKILL)
+
+    def abandon(self, why: str) -> None:
+        """Ends the attempt now, and kills its process."""
+        if not self.over:
+            self.silent = self.ticket.attempt.dropped = True
+            self._kill()
+            self._died(WorkerLostError(why), "error_callback")
+
+    def _kill(self) -> None:
+        if self.pid is not None:
+            with suppress(NotImplementedError, ProcessLookupError):
+                self.pool.terminate_job(self.pid, signal.SIGKILL)

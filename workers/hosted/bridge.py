@@ -1,0 +1,308 @@
+"""The bridge: a worker that passes the attempts of hosted handlers to its host, and waits for their ends.
+
+The host decides when it stops, so it ignores signals. If the host dies, the runs that have not started go back without a loss. The others
+count as lost, like those of any dead worker.
+
+A run that must not be repeated is dead after a loss only if its code has started. So the bridge notes those starts in the store.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import itertools
+import logging
+import os
+import signal
+import socket
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.apps.app import App
+from rota.sched.apps.load_app import load_app
+from rota.sched.apps.several_apps import queues_of, together
+from rota.sched.base.errors import RotaError
+from rota.sched.base.weights import parse_queues
+from rota.sched.client import default
+from rota.sched.handlers.handler import Handler
+from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
+from rota.sched.store.transaction import transaction
+from rota.workers.hosted.line import Order, decode, encode
+from rota.workers.running.isolated import Isolated
+from rota.workers.runtime import event_loop
+from rota.workers.service import Worker
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rota.sched.model.attempts import End
+    from rota.sched.store.protocol import Store
+    from rota.sched.store.transaction import Steps
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.hosted.line import Described, Spec
+    from rota.workers.pipeline import Pipeline
+
+log = logging.getLogger(__name__)
+
+NOTE_SECONDS = 0.05
+"""The bridge collects starts for this long. A run that has ended by then needs no note."""
+UNSTARTED_SECONDS = 60.0
+"""A retired bridge waits this long for the start of an attempt that its host has kept. The host may have dropped it."""
+LOOK_SECONDS = (5.0, 60.0)
+"""The time until the first look for a scheduler, and between the later ones."""
+_CHUNK = 1 << 18
+
+
+def live(descriptor: int) -> int:
+    """The main function of the process. Returns its exit code."""
+    for number in STOP_SIGNALS:  # a service manager may signal all processes. Programs would inherit SIG_IGN
+        signal.signal(number, lambda *_: None)
+    hide_environment()
+    line, received = socket.socket(fileno=descriptor), bytearray()
+    line.set_inheritable(False)
+    os.register_at_fork(after_in_child=lambda: line.fileno() < 0 or os.close(line.detach()))
+    while not (first := decode(received)):
+        if not (more := line.recv(_CHUNK)):
+            return 0
+        received += more
+    ((spec,), *early) = first
+    with asyncio.Runner() as runner:
+        try:
+            bridge = Bridge(spec, _app_of(spec))
+        except RotaError as error:
+            line.sendall(encode("failed", error))
+            return 1
+        gc.freeze()
+        event_loop.run_in(runner, bridge.serve(line, bytearray().join([*(encode(*each) for each in early), received])))
+        if bridge.abandoned:
+            end_at_once(bridge.code)
+    return bridge.code
+
+
+class _Remote(Handler[..., Any]):
+    """Stands for a handler of the host."""
+
+    def __init__(self, described: Described, app: App) -> None:
+        row, limit, repeatable = described
+        super().__init__(lambda: None, app.name, name=row.name, queue=row.queue)
+        self.app, self.schema, self._options = app, row.schema, row.options  # type: ignore[assignment]
+        self.hosted, self.limit, self.repeatable = True, limit, repeatable
+
+    @property
+    def options(self) -> dict[str, Any]:
+        return dict(self._options)
+
+
+def _app_of(spec: Spec) -> App:
+    if spec.prepare is not None:
+        spec.prepare()
+    loaded = load_app(spec.settings.app).apps if spec.loads else [App(spec.app)]
+    apps = sorted(
+        (each for each in loaded if each.name == spec.app or not each.launch), key=lambda a: a.name != spec.app
+    )
+    apps[0].handlers |= {each.row.name: _Remote(each, apps[0]) for each in spec.handlers}
+    apps[0].queues = {*parse_queues(spec.settings.queues)} - {q for each in apps[1:] for q in queues_of(each)}
+    for each in apps:
+        default.use_store(spec.settings.store, each)
+    return together(apps)
+
+
+@dataclass(eq=False, slots=True)
+class _Passed:
+    """An attempt that the host has."""
+
+    attempt: Attempt
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    end: End | None = None
+    noted: bool = False
+
+
+class _Elsewhere(Isolated):
+    """Runs the attempts of hosted handlers in the host, and isolated ones as any worker does."""
+
+    bridge: Bridge
+
+    async def run(self, attempt: Attempt) -> End:
+        return await (self.bridge.pass_on(attempt) if attempt.handler.hosted else super().run(attempt))
+
+
+class _Forward(logging.Handler):
+    def __init__(self, bridge: Bridge) -> None:
+        super().__init__()
+        self._bridge, self._loop = bridge, asyncio.get_running_loop()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        with suppress(RuntimeError):  # the loop has closed
+            self._loop.call_soon_threadsafe(self._bridge.send, "log", record.name, record.levelno, self.format(record))
+
+
+class Bridge(Worker):
+    def __init__(self, spec: Spec, app: App) -> None:
+        super().__init__(spec.settings, app, spec.prepare)
+        self._spec, self._stop = spec, asyncio.Event()
+        self._isolated = _Elsewhere(spec.settings, spec.prepare, self._metrics)
+        self._isolated.bridge = self
+        self._pipeline: Pipeline | None = None
+        self._passed: dict[int, _Passed] = {}
+        self._numbers = itertools.count()
+        self._unsent: list[bytes] = []
+        self._unnoted: set[_Passed] = set()
+        self._to_note = asyncio.Event()
+
+    async def serve(self, line: socket.socket, received: bytearray) -> None:
+        """Runs the worker until it has retired, or the host has ended."""
+        reader, self._writer = await asyncio.open_connection(sock=line, limit=_CHUNK)
+        spec = self._spec
+        if spec.prepare is None:
+            logging.root.addHandler(_Forward(self))
+            logging.getLogger("rota").setLevel(spec.settings.log_level.upper())
+        parts = (self._listen(reader, received), self._note_starts(), self._watch_schedulers(), self._watch_wear())
+        tasks = [asyncio.create_task(each) for each in parts]
+        try:
+            if spec.main is None:
+                await self.run(self._stop)
+            elif (value := await spec.main(spec.settings, self._app, self, self._stop)) is not None:
+                self.send("leave", value)
+        except RotaError as error:
+            self.send("failed", error)
+            self.code = 1
+        for task in tasks:
+            task.cancel()
+        await asyncio.sleep(0)  # for the last lines of the log
+        self._flush()
+
+    def send(self, *message: object) -> None:
+        if not self._unsent:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._unsent.append(encode(*message))
+
+    def _flush(self) -> None:
+        unsent, self._unsent = self._unsent, []
+        if not self._writer.is_closing():
+            self._writer.write(b"".join(unsent))
+
+    async def _take_runs(self, pipeline: Pipeline, stop: asyncio.Event) -> None:
+        self._pipeline = pipeline
+        pipeline.slots.ahead = self._spec.ahead and all(h.hosted or h.repeatable for h in pipeline.handlers.values())
+        await super()._take_runs(pipeline, stop)
+
+    # Attempts.
+
+    async def pass_on(self, attempt: Attempt) -> End:
+        """Lets the host run an attempt, and returns its end."""
+        run, attempt.started = attempt.run, None
+        asked = self._store.has_started(run.key, run.attempt) if run.returned or run.losses else None
+        started = asked is not None and await self._end_link.run(asked)
+        if self._retiring.is_set():
+            return attempt.end("release")
+        number = next(self._numbers)
+        passed = self._passed[number] = _Passed(attempt)
+        self.send("run", number, Order(attempt.delivered.queue, run, started, attempt.unknown_after))
+        try:
+            try:
+                await passed.ended.wait()
+            except asyncio.CancelledError:
+                if not attempt.cancelled or attempt.lost:
+                    raise
+                self.send("cancel", number)
+                await passed.ended.wait()
+        except asyncio.CancelledError:
+            self.send("kill", number)
+            raise
+        finally:
+            del self._passed[number]
+            self._unnoted.discard(passed)
+        if passed.noted:
+            await self._note([passed])
+        return passed.end or attempt.end("release")
+
+    async def _listen(self, reader: asyncio.StreamReader, received: bytearray) -> None:
+        with suppress(OSError):
+            while True:
+                for kind, *values in decode(received):
+                    getattr(self, f"_on_{kind}")(*values)
+                if not (more := await reader.read(_CHUNK)):
+                    break
+                received += more
+        end_after(self._settings.drain_timeout)
+        self._on_retire(())
+        lost = [each for each in self._passed.values() if not each.ended.is_set()]
+        while lost and not await self._note(lost):  # noqa: ASYNC110 - it tries again
+            await asyncio.sleep(1)
+        for run in (each.attempt.run for each in lost if self._pipeline):
+            log.warning("run %s is lost, because the worker that ran it has died", run.key)
+            self._pipeline.running.pop((run.key, run.fence), None)  # type: ignore[union-attr]  # a sweep recovers it
+        self._stop.set()
+
+    def _on_started(self, number: int) -> None:
+        if passed := self._passed.get(number):
+            passed.attempt.started = time.monotonic()
+            if not passed.attempt.handler.repeatable:
+                self._unnoted.add(passed)
+                self._to_note.set()
+
+    def _on_ended(self, number: int, end: End, noted: bool) -> None:  # noqa: FBT001 - a message
+        if passed := self._passed.get(number):
+            passed.end, passed.noted = end, noted
+            passed.ended.set()
+
+    def _on_retire(self, kept: Collection[int]) -> None:
+        self._retiring.set()
+        for number in self._passed.keys() - kept:
+            if not self._passed[number].attempt.started:
+                self._passed[number].ended.set()
+        asyncio.get_running_loop().call_later(UNSTARTED_SECONDS, self._take_back)
+
+    def _take_back(self) -> None:
+        for number, passed in self._passed.items():
+            if not passed.attempt.started:
+                self.send("kill", number)
+                passed.ended.set()
+
+    def _on_drain(self) -> None:
+        self._stop.set()
+
+    async def _note_starts(self) -> None:
+        while await self._to_note.wait():
+            await asyncio.sleep(NOTE_SECONDS)
+            self._to_note.clear()
+            if batch := list(self._unnoted):
+                if await self._note(batch):
+                    self._unnoted.difference_update(batch)
+                else:
+                    await asyncio.sleep(1)
+                    self._to_note.set()
+
+    async def _note(self, batch: list[_Passed]) -> bool:
+        try:
+            await self._end_link.run(
+                self._store.note_starts([(p.attempt.run.key, p.attempt.run.attempt) for p in batch])
+            )
+        except RotaError as error:
+            log.warning("cannot note that %s runs have started: %s", len(batch), error)
+            return False
+        return True
+
+    # What the host has to hear of.
+
+    async def _watch_schedulers(self) -> None:
+        """People who come from a broker do not expect that anything else has to run."""
+        await asyncio.sleep(LOOK_SECONDS[0])
+        while True:
+            members = await tolerant(log, "cannot look for a scheduler", self._end_link.run(_members(self._store)))
+            if members is not None and all(kind != "scheduler" for kind, *_ in members):
+                log.error("no scheduler of Rota is live, so no task reaches this worker: start `rota scheduler`")
+            await asyncio.sleep(LOOK_SECONDS[1])
+
+    async def _watch_wear(self) -> None:
+        if self._spec.loads and self._settings.replaces_processes:
+            while not (self._pipeline and self._pipeline.executor.runs and self._state().worn):  # noqa: ASYNC110 - it has no event
+                await asyncio.sleep(1)
+            self.send("worn")
+
+
+@transaction(reads=True)
+def _members(store: Store) -> Steps[list[Any]]:
+    return (yield from store.live_members())

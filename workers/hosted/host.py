@@ -1,0 +1,212 @@
+"""The host's side: its handle on a bridge, and the attempts that its processes run."""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections import deque
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, NamedTuple
+from weakref import WeakSet
+
+from rota.sched.apps.several_apps import rows_of
+from rota.sched.base.chance import CHANCE
+from rota.sched.base.errors import RotaError
+from rota.sched.broker.work import Work
+from rota.sched.client import default
+from rota.sched.member.heartbeat import Trust
+from rota.sched.model.inheritance import INHERITANCE
+from rota.sched.store.shared_links import PerProcess
+from rota.workers.attempts.attempt import Attempt, DeliveredRun
+from rota.workers.attempts.judge_attempt import judge
+from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
+from rota.workers.hosted.line import Described, decode, encode
+from rota.workers.running.context import RunContext
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from rota.sched.apps.app import App
+    from rota.sched.handlers.handler import Handler
+    from rota.sched.member.settings import Settings
+    from rota.sched.model.attempts import End
+    from rota.sched.model.limits import Limit
+    from rota.sched.store.transaction import Transaction
+    from rota.workers.hosted.line import Order, Spec
+
+log = logging.getLogger(__name__)
+
+TEND_SECONDS = 5.0
+"""The time after which a process of the host stores the progress of its runs, and looks for idle connections."""
+_sockets: WeakSet[socket.socket] = WeakSet()
+
+
+def _close_in_fork() -> None:
+    """A bridge notices the end of its host only if no fork keeps the socket open."""
+    for each in [each for each in _sockets if each.fileno() >= 0]:
+        os.close(each.detach())
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_in_fork)
+
+
+class Start(NamedTuple):
+    """What a command gives to `App.launch`. `prepare` and `main` are those of a `Spec`.
+
+    apps: all that the worker serves.
+    chosen: the names of the settings that the user has given.
+    keeps_logging: the host must leave the logging as it is.
+    """
+
+    settings: Settings
+    apps: Sequence[App]
+    chosen: Collection[str]
+    prepare: Callable[[], None]
+    keeps_logging: bool
+    main: Callable[..., Any] | None = None
+
+
+def describe(app: App) -> list[Described]:
+    """The hosted handlers of an app."""
+    pairs = zip(rows_of(app), app.handlers.values(), strict=True)
+    return [Described(row, _portable(each.limit), each.repeatable) for row, each in pairs if each.hosted]
+
+
+def _portable(limit: Limit | None) -> Limit | None:
+    """A bridge cannot import the errors of a breaker, and does not need them."""
+    return replace(limit, breaker=replace(limit.breaker, on=Exception)) if limit and limit.breaker else limit
+
+
+class BridgeProcess:
+    """Starts a bridge. Any thread may send to it."""
+
+    def __init__(self, spec: Spec) -> None:
+        self.socket, theirs = socket.socketpair()
+        self.socket.settimeout(None)
+        _sockets.add(self.socket)
+        with theirs:
+            self.process = subprocess.Popen(  # noqa: S603 - Rota's own module
+                [sys.executable, "-P", "-m", "rota.workers.hosted", str(theirs.fileno())],
+                env={**os.environ, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))},
+                stdin=subprocess.DEVNULL,
+                pass_fds=[theirs.fileno()],
+                start_new_session=True,
+            )
+        self.retired = False
+        self.died: float | None = None
+        """The monotonic time at which the host has noticed its end."""
+        self._received, self._sending = bytearray(), threading.RLock()
+        self._ends: deque[End] = deque(maxlen=1000)
+        """The latest ends, which the bridge may not have stored yet."""
+        self.send(spec)
+
+    def send(self, *message: object) -> None:
+        with self._sending, suppress(OSError):  # `receive` notices its end
+            self.socket.sendall(encode(*message))
+
+    def end(self, number: int, end: End, *, noted: bool = False) -> None:
+        with self._sending:
+            self._ends.append(end)
+            self.send("ended", number, end, noted)
+            if self.died is not None:
+                self.store_ends()
+
+    def receive(self) -> list[tuple[Any, ...]] | None:
+        """Reads from the socket, which has to be readable. None if the bridge has ended."""
+        with suppress(OSError):
+            if more := self.socket.recv(1 << 18):
+                self._received += more
+                return decode(self._received)
+        self.died = time.monotonic()
+        return None
+
+    def store_ends(self) -> None:
+        """Does the work of a bridge that has died. The store rejects the ends that it already has."""
+        with self._sending:
+            ends = [end._replace(redispatch=end.kind in {"retry", "snooze"}) for end in self._ends]
+            self._ends.clear()
+        client = default.clients_of(None).blocking
+        try:
+            client.run(client.store.settle(list({end.key: end for end in ends}.values())))
+        except RotaError as error:
+            log.warning("cannot store the latest ends of runs, which may count as lost: %s", error)
+
+
+def attempt_of(order: Order, handler: Handler[..., Any]) -> Attempt:
+    run = order.run
+    delivered = DeliveredRun(None, Work(*run.key, 0), run.key, order.queue, 0.0)
+    return Attempt(
+        delivered, run, handler, time.monotonic(), checkpoint=run.checkpoint, unknown_after=order.unknown_after
+    )
+
+
+def end_of(attempt: Attempt, value: Any, error: BaseException | None) -> End:
+    return judge(attempt, value, error, CHANCE.random(), time.monotonic() - attempt.began)
+
+
+def execute(attempt: Attempt) -> End:
+    """Calls the handler in this thread, with the context variables that the host has set."""
+    here, before = _here.get(), INHERITANCE.set(None)
+    try:
+        value, error = _Context(attempt, here.pools, here.trust).call(), None
+    except Exception as raised:  # noqa: BLE001 - as any handler's
+        value, error = None, raised
+    finally:
+        INHERITANCE.reset(before)
+        attempt.over = True
+        here.reporting.discard(attempt)
+    if here.pools.most:
+        here.tend()
+    return end_of(attempt, value, error)
+
+
+class _Context(RunContext):
+    def progress(self, fraction: float, note: str = "") -> None:
+        super().progress(fraction, note)
+        _here.get().reporting.add(self._attempt)
+        _here.get().tend()
+
+    def _request(self, txn: Transaction[Any], *, awaited: bool) -> Any:
+        _here.get().tend()
+        return super()._request(txn, awaited=awaited)
+
+
+class _Here:
+    """What the attempts of a process share. It has a thread only after one of them has used the store."""
+
+    def __init__(self) -> None:
+        self.trust = Trust(math.inf)  # the bridge watches the lease
+        self.trust.renewed(0.0)
+        self.reporting: set[Attempt] = set()
+        self._once: Callable[..., bool] = threading.Lock().acquire
+        self._pools: list[Pools] = []
+
+    @property
+    def pools(self) -> Pools:
+        if not self._pools:
+            self._pools.append(Pools(default.clients_of(None).blocking.store, MOST_TRANSACTIONS))
+        return self._pools[0]
+
+    def tend(self) -> None:
+        if self._once(blocking=False):
+            threading.Thread(target=self._tend, name="rota", daemon=True).start()
+
+    def _tend(self) -> None:
+        while True:
+            time.sleep(TEND_SECONDS)
+            news, self.reporting = self.reporting, set()
+            with suppress(RotaError):
+                if ends := [each.end("progress", result=each.progress) for each in news.copy()]:
+                    self.pools.run(self.pools.store.settle(ends))
+                self.pools.close_idle_now()
+
+
+_here = PerProcess(_Here)
