@@ -398,6 +398,8 @@ class Capabilities(
     KeptTrends,
     WorkerLimits,
     MemberFigures,
+    Mailboxes,
+    Starts,
     SideEffects,
     Events,
     FormerKeys,

@@ -52,7 +52,7 @@ class Transaction(Generic[T]):
     again: running it twice has the same effect as once, so the link may repeat it on a new connection.
     dry: roll back at the end. This returns the result without changing anything.
     deadline: the monotonic time at which the link gives up, if that is before the end of its own time limit.
-    reads: it writes nothing, so in SQLite it does not take the lock of the writers.
+    reads: it writes nothing, or seldom. So in SQLite it begins without the lock of the writers.
     generic: one plan suits all values of its parameters, so the database plans each statement only once.
     last: it ends a handler's transaction, which rolls back after any error. So on a borrowed connection it needs no savepoint.
     """

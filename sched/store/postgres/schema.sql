@@ -4,8 +4,8 @@
 -- `job` holds future work, `run` live runs, `history` ended runs, and `dead` runs that failed for good. A column that they share has its
 -- comment only where it first appears. A job id and a `scheduled_for` identify a run. A *block* is a handler's `ctx.transaction()`.
 --
--- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; the broker; events; on dead; needs;
--- waiting clients; submits from SQL; older programs; first rows.
+-- Contents: jobs and runs; what decides about them; what workers announce; members and upkeep; the broker; mailboxes and starts;
+-- events; on dead; needs; waiting clients; submits from SQL; older programs; first rows.
 
 create schema rota;
 
@@ -450,6 +450,38 @@ create table rota.broker_consumer (
 ) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
 
 
+-- MAILBOXES AND STARTS
+
+create table rota.mailbox_lease (           -- one row for each mailbox; sched/store/common/mailboxes.py has the rules
+  name text primary key,
+  lease uuid not null unique default gen_random_uuid(),  -- changes if the mailbox is kept again after its end
+  until timestamptz not null
+) with (fillfactor = 50, autovacuum_vacuum_threshold = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_cost_delay = 0);
+
+create table rota.mailbox_binding (
+  lease uuid not null,
+  exchange text not null,
+  routing_key text not null,                -- or a pattern; the sender decides whether it fits
+  primary key (exchange, lease, routing_key)
+);
+
+create table rota.mailbox_letter (
+  lease uuid not null,
+  id bigint generated always as identity,
+  until timestamptz not null,
+  body text not null,
+  primary key (lease, id)
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0,
+        toast.autovacuum_vacuum_cost_delay = 0);
+
+create table rota.run_start (               -- the latest attempt whose code has started, until housekeeping finds that the run has ended
+  job_id uuid not null,                     -- it is apart from `run` for the same reason as `cancelled_run`
+  scheduled_for timestamptz not null,
+  attempt integer not null,
+  primary key (job_id, scheduled_for)
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_cost_delay = 0);
+
+
 -- EVENTS
 
 -- Events wait here until a scheduler has published them. Triggers add them in the transaction of the change that they report, so
@@ -782,7 +814,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0405');
+insert into rota.migration values ('0501');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

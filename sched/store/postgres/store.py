@@ -40,6 +40,7 @@ from rota.sched.store.postgres.jobs import (
     handlers,
     held,
     limits,
+    mailboxes,
     needs,
     notifications,
     on_conflict,
@@ -221,6 +222,15 @@ class PostgresStore(Base):
 
     next_events = staticmethod(events.next_events)
     events = staticmethod(events.events)
+
+    keep_mailbox = staticmethod(mailboxes.keep_mailbox)
+    drop_mailbox = staticmethod(mailboxes.drop_mailbox)
+    post = staticmethod(mailboxes.post)
+    take_letters = staticmethod(mailboxes.take_letters)
+    count_letters = staticmethod(mailboxes.count_letters)
+    queue_length = staticmethod(mailboxes.queue_length)
+    note_starts = staticmethod(mailboxes.note_starts)
+    has_started = staticmethod(mailboxes.has_started)
 
     keep_house = housekeeping.keep_house
 

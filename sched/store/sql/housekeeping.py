@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import count_text, shifted
+from rota.sched.base.errors import NotMigrated
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
+from rota.sched.store.sql import mailboxes
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.clock_changes import follow_clock
@@ -43,6 +46,9 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     while gone_now := await link.run(_forget(store, keep, before)):
         ended += gone_now
     await forget_edges(store, link)
+    with suppress(NotMigrated):  # members work without migration 0008
+        while await link.run(mailboxes.forget(store)):
+            pass
     return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
 
 

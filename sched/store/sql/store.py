@@ -30,6 +30,7 @@ from rota.sched.store.sql import (
     held,
     housekeeping,
     limits,
+    mailboxes,
     members,
     needs,
     notifications,
@@ -232,6 +233,15 @@ class SqlStore(Base):
 
     next_events = staticmethod(events.next_events)
     events = events.events
+
+    keep_mailbox = mailboxes.keep_mailbox
+    drop_mailbox = staticmethod(mailboxes.drop_mailbox)
+    post = mailboxes.post
+    take_letters = mailboxes.take_letters
+    count_letters = mailboxes.count_letters
+    queue_length = mailboxes.queue_length
+    note_starts = staticmethod(mailboxes.note_starts)
+    has_started = staticmethod(mailboxes.has_started)
 
     keep_house = housekeeping.keep_house
 

@@ -46,7 +46,7 @@ _TYPES = {
     **dict.fromkeys(
         ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes", "rules"), _JSON
     ),
-    **dict.fromkeys(("options", "args_schema", "declarations", "trends", "memories", "value"), _JSON),
+    **dict.fromkeys(("options", "args_schema", "declarations", "trends", "memories", "value", "body"), _JSON),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
     "number": sa.BigInteger(),
     **dict.fromkeys(
@@ -59,7 +59,7 @@ _TYPES = {
     ),
     **dict.fromkeys(("lease_s", "keep_s"), sa.Float()),
     **dict.fromkeys(("expect", "began", "matters"), sa.Double()),
-    "scope": sa.String(36),
+    **dict.fromkeys(("scope", "lease", "exchange"), sa.String(36)),
     **dict.fromkeys(("members_paused", "leaf"), sa.Boolean()),
     **dict.fromkeys(("scheduled_for", "until", "unknown_since", "since", "after_tick"), sa.String(27)),
 }
@@ -188,6 +188,30 @@ need = _table(
     sa.Index("rota_need_checked", "checked_at"),
 )
 """The edges between jobs and the jobs that they need. `sched/store/postgres/schema.sql` explains the columns."""
+
+mailbox_lease = _table(
+    "mailbox_lease",
+    "id",
+    "lease until",
+    "",
+    sa.Column("name", sa.Text(), nullable=False),
+    sa.Index("rota_mailbox_lease_lease", "lease"),
+)
+mailbox_binding = _table(
+    "mailbox_binding", "id", "lease exchange routing_key", "", sa.Index("rota_mailbox_binding_exchange", "exchange")
+)
+"""In these two, `id` and `exchange` are hashes, because MariaDB and MySQL ignore spaces at the end of a name."""
+mailbox_letter = _table(
+    "mailbox_letter",
+    "",
+    "",
+    "",
+    sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
+    *(_column(each, nullable=False) for each in ("lease", "until", "body")),
+    sa.Index("rota_mailbox_letter_lease", "lease", "until"),
+)
+run_start = _table("run_start", "job_id scheduled_for", "attempt")
+"""The latest attempt of a run whose code has started."""
 
 queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")

@@ -18,7 +18,10 @@ from rota.sched.base.errors import RotaError, UsageError
 from rota.sched.store import open_store
 from rota.sched.store.common.forbid_commit import causes
 
-_IN_BOTH = "need job run key expected event handler served run_checkpoint former_name applied_schedule replaced_job key_runner former_key latest_start regating"
+_IN_BOTH = (
+    "need job run key expected event handler served run_checkpoint former_name applied_schedule replaced_job key_runner former_key latest_start regating"
+    " mailbox_lease mailbox_binding mailbox_letter run_start"
+)
 _OF_TESTS = {
     "postgresql": ("rota.", f"{_IN_BOTH} dead history limits run_progress cancelled_run paused_run"),
     "sqlite": ("rota_", f"{_IN_BOTH} limit"),

@@ -1,0 +1,35 @@
+"""The rules of `Mailboxes` that all stores share.
+
+Bindings and letters belong to one lease of a mailbox, which has a random id. A mailbox that is created again gets a new lease.
+So it never inherits a letter, and a post needs no lock on its mailboxes. Housekeeping deletes the rows of former leases.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import chain
+from typing import TYPE_CHECKING
+
+from rota.sched.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from rota.sched.store.optional import Binding
+
+LONGEST = 255
+_NO_TEXT = re.compile("[\0\ud800-\udfff]")
+
+
+def check_names(*names: str, bindings: Iterable[Binding] = ()) -> None:
+    """Raises UsageError for a mailbox, exchange or key that a store cannot keep."""
+    for name in chain(names, *bindings):
+        if len(name) > LONGEST or _NO_TEXT.search(name):
+            raise UsageError(
+                f"{name[:300]!r} cannot name a mailbox, exchange or key: use at most {LONGEST} characters of Unicode, without NUL"
+            )
+
+
+def fitting(bindings: Iterable[tuple[str, str]], fits: Callable[[str], bool] | str) -> list[str]:
+    """The leases that get a letter, each once. `bindings` has pairs of a lease and a key."""
+    return sorted({lease for lease, key in bindings if (key == fits if isinstance(fits, str) else fits(key))})

@@ -1,0 +1,144 @@
+"""Mailboxes (`sched/store/common/mailboxes.py`), the length of a queue, and the notes of starts in the SQL store.
+
+A post and a take begin as readers, because most of them write nothing. If SQLite refuses a later write, the link repeats them.
+"""
+
+from __future__ import annotations
+
+import uuid
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.durations import shifted
+from rota.sched.model.states import STATES
+from rota.sched.store.common.mailboxes import check_names, fitting
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, Delete, in_portions, locking, portions
+from rota.sched.store.transaction import Query, Steps, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.store.optional import Binding
+    from rota.sched.store.sql.base import Base
+
+_m, _b, _l, _s = t.mailbox_lease.c, t.mailbox_binding.c, t.mailbox_letter.c, t.run_start.c
+_NOW: Any = sa.bindparam("now")
+_NAMED = sa.select(_m.lease, _m.name).where(_m.id == sa.bindparam("target"), _m.until > _NOW)
+_BOUND = sa.select(_m.lease, _b.routing_key).where(
+    _b.exchange == sa.bindparam("target"), _b.lease == _m.lease, _m.until > _NOW
+)
+_LETTERS = sa.select(_l.id, _m.name).where(_m.id.in_(KEYS), _l.lease == _m.lease)
+_ANY = _LETTERS.limit(1)
+_LIVE = _LETTERS.where(_m.until > _NOW, _l.until > _NOW)
+# With a plain `id`, the planner may read the letters of all mailboxes.
+_OLDEST = _LIVE.order_by(_l.id + 0).limit(sa.bindparam("most"))
+_LOCK = locking(sa.select(_l.id, _l.body).where(_l.id.in_(KEYS)), t.mailbox_letter, skip_locked=True)
+_TAKEN = Delete(t.mailbox_letter).where(_l.id.in_(KEYS))
+
+
+@transaction()
+def keep_mailbox(store: Base, name: str, bindings: Sequence[Binding], seconds: float) -> Steps[None]:
+    check_names(name, bindings=bindings)
+    mine = _m.id == t.key_id(name)
+    old = yield Query(locking(sa.select(_m.lease, _m.until).where(mine), t.mailbox_lease))
+    now = yield from store.now()
+    lease = old[0].lease if old and old[0].until > now else str(uuid.uuid4())
+    write = sa.update(t.mailbox_lease).where(mine) if old else sa.insert(t.mailbox_lease).values(id=t.key_id(name))
+    yield Query(write.values(name=name, lease=lease, until=shifted(now, seconds)))
+    known = {id_ for (id_,) in (yield Query(sa.select(_b.id).where(_b.lease == lease)))}
+    if new := [
+        {"id": id_, "lease": lease, "exchange": t.key_id(exchange), "routing_key": key}
+        for exchange, key in dict.fromkeys(bindings)
+        if (id_ := t.key_id(key, f"{lease}{exchange}")) not in known
+    ]:
+        yield Query(sa.insert(t.mailbox_binding), new)
+    yield from _forget(t.mailbox_lease, _m.until <= now)
+
+
+@transaction()
+def drop_mailbox(name: str) -> Steps[None]:
+    check_names(name)
+    letters = yield Query(_LETTERS, {"keys": [t.key_id(name)]})
+    yield Query(sa.delete(t.mailbox_lease).where(_m.id == t.key_id(name)))
+    yield from in_portions(_TAKEN, [id_ for id_, _ in letters])
+
+
+@transaction(reads=True)
+def post(store: Base, exchange: str, fits: Callable[[str], bool] | str, body: str, seconds: float) -> Steps[int]:
+    check_names(target := exchange or str(fits))
+    now = yield from store.now()
+    if leases := fitting((yield Query(_BOUND if exchange else _NAMED, {"target": t.key_id(target), "now": now})), fits):
+        letter = {"until": shifted(now, seconds), "body": body}
+        yield Query(sa.insert(t.mailbox_letter), [letter | {"lease": lease} for lease in leases])
+    return len(leases)
+
+
+@transaction(reads=True)
+def take_letters(store: Base, names: Sequence[str], most: int) -> Steps[list[tuple[str, str]]]:
+    check_names(*names)
+    mailboxes = {"keys": [t.key_id(name) for name in names]}
+    if not (yield Query(_ANY, mailboxes)):  # saves the statement that reads the clock
+        return []
+    oldest = dict((yield Query(_OLDEST, {**mailboxes, "now": (yield from store.now()), "most": most})))
+    bodies = dict((yield from in_portions(_LOCK, oldest)))
+    yield from in_portions(_TAKEN, bodies)
+    return [(name, bodies[id_]) for id_, name in oldest.items() if id_ in bodies]
+
+
+@transaction(reads=True)
+def count_letters(store: Base, name: str) -> Steps[int]:
+    check_names(name)
+    count = _LIVE.with_only_columns(sa.func.count(_l.id))
+    return int((yield Query(count, {"keys": [t.key_id(name)], "now": (yield from store.now())}))[0][0])
+
+
+@transaction(reads=True)
+def queue_length(store: Base, queue: str) -> Steps[int]:
+    j, r, count, now = t.job.c, t.run.c, sa.select(sa.func.count()), (yield from store.now())
+    jobs = count.where(j.queue == queue, ~j.recurring, ~j.paused, ~j.held, j.next_run_at <= now)
+    runs = count.where(r.queue == queue, r.state.in_(("waiting", "held")))
+    return sum(number for (number,) in (yield Query(sa.union_all(jobs, runs))))
+
+
+@transaction()
+def note_starts(starts: Sequence[tuple[RunKey, int]]) -> Steps[None]:
+    if latest := dict(starts):
+        yield from _delete(t.run_start, latest)
+        yield Query(sa.insert(t.run_start), [{**key._asdict(), "attempt": latest[key]} for key in sorted(latest)])
+
+
+@transaction(reads=True)
+def has_started(key: RunKey, attempt: int) -> Steps[bool]:
+    noted = sa.select(_s.attempt).where(_s.job_id == key.job_id, _s.scheduled_for == key.scheduled_for)
+    return bool((yield Query(noted.where(_s.attempt == attempt))))
+
+
+@transaction()
+def forget(store: Base) -> Steps[bool]:
+    """Deletes a portion of the expired mail, and of the notes whose runs have ended. Returns whether more may be left."""
+    now, r, more = (yield from store.now()), t.run.c, False
+    live = sa.exists().where(r.job_id == _s.job_id, r.scheduled_for == _s.scheduled_for, r.state.in_(STATES))
+    for table, over in (
+        (t.mailbox_lease, _m.until <= now),
+        (t.mailbox_binding, ~sa.exists().where(_m.lease == _b.lease)),
+        (t.mailbox_letter, (_l.until <= now) | ~sa.exists().where(_m.lease == _l.lease)),
+        (t.run_start, ~live),
+    ):
+        more |= (yield from _forget(table, over)) == MOST_KEYS
+    return more
+
+
+def _forget(table: sa.Table, over: sa.ColumnElement[bool]) -> Steps[int]:
+    """Deletes a portion of the rows that are `over`, and skips locked ones. Returns their number."""
+    rows = yield Query(sa.select(*table.primary_key).where(over).limit(MOST_KEYS).with_for_update(skip_locked=True))
+    yield from _delete(table, map(tuple, rows))
+    return len(rows)
+
+
+def _delete(table: sa.Table, keys: Iterable[tuple[Any, ...]]) -> Steps[None]:
+    """With the last condition alone, SQLite and MariaDB read the whole table."""
+    for some in portions(keys):
+        first = table.c[0].in_([key[0] for key in some])
+        yield Query(Delete(table).where(first, sa.tuple_(*table.primary_key).in_(some)))
