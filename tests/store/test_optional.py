@@ -10,9 +10,11 @@ from rota.sched.store.optional import (
     Backfilling,
     Events,
     KeptTrends,
+    Mailboxes,
     MemberFigures,
     Notifications,
     SqlConnections,
+    Starts,
     WorkerLimits,
     lacks,
 )
@@ -64,7 +66,7 @@ def test_shared_transactions_are_refused(sandbox):
 
 
 def test_the_defaults_refuse_with_a_remedy_or_do_the_work_in_another_way(monkeypatch):
-    optional = (Backfilling, KeptTrends, MemberFigures, WorkerLimits)
+    optional = (Backfilling, KeptTrends, Mailboxes, MemberFigures, Starts, WorkerLimits)
     monkeypatch.setattr(testing, "SandboxStore", without(*optional, base=SandboxStore))
     with testing.Sandbox(app) as sandbox:
         client = sandbox.client
@@ -74,6 +76,8 @@ def test_the_defaults_refuse_with_a_remedy_or_do_the_work_in_another_way(monkeyp
             client.backfill("hourly", "2020-01-01", "2020-01-01")
         with pytest.raises(UsageError, match="does not keep the figures"):
             client.handler_figures()
+        with pytest.raises(UsageError, match="has no mailboxes"):
+            client.store.take_letters(["a"], 1)
         assert client.run(client.store.figures()) == [{"run_s": {}}]
         assert [run.outcome for run in sandbox.advance("1h")] == ["succeeded"]
 

@@ -1,0 +1,185 @@
+"""Mailboxes, the length of a queue, and the notes of starts, on every store."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+import sqlalchemy as sa
+from rota import Unreachable, UsageError
+from rota.sched.base.ids import RunKey, new_job_id
+from rota.sched.store import open_store
+from rota.sched.store.postgres.jobs import mailboxes as in_postgres
+from rota.sched.timing.schedule import Once
+
+from tests import trust
+from tests.store.stores import POSTGRES, on, on_every_store, on_servers
+
+EVENTS = [("events", "task.#"), ("events", "worker.#")]
+TICK = "2030-01-01T00:00:00.000000Z"
+
+
+class Calls:
+    """Runs the calls of a store on a link."""
+
+    def __init__(self, store, run):
+        self._store, self._run = store, run
+
+    def __getattr__(self, name):
+        return lambda *args: self._run(getattr(self._store, name)(*args))
+
+
+@pytest.fixture
+def mail(place):
+    return Calls(place.store, place.house.run)
+
+
+def table(place, name):
+    return f"rota{'.' if place.store.dialect == 'postgresql' else '_'}{name}"
+
+
+def running(place):
+    dispatch = place.house.started()[2]
+    return RunKey(dispatch.job_id, dispatch.scheduled_for)
+
+
+def stored(place):
+    names = ("mailbox_lease", "mailbox_binding", "mailbox_letter", "run_start")
+    return [place.sql(f"select count(*) from {table(place, name)}")[0] for name in names]
+
+
+@on_every_store
+def test_each_mailbox_that_fits_gets_a_letter_once_and_in_order(mail):
+    large = "x" * 3_000_000
+    mail.keep_mailbox("all", EVENTS, 60)
+    mail.keep_mailbox("tasks", [], 60)
+    mail.keep_mailbox("tasks", EVENTS[:1] * 2, 60)
+    assert mail.post("events", lambda key: key == "worker.#", "1", 60) == 1
+    assert mail.post("", "tasks", "2", 60) == 1
+    assert mail.post("events", lambda _: True, large, 60) == 2
+    assert mail.post("other", lambda _: True, "4", 60) == mail.post("", "nobody", "4", 60) == 0
+    mail.keep_mailbox("all", EVENTS, 60)
+    assert mail.count_letters("all") == 2
+    assert mail.take_letters(["tasks", "all"], 2) == [("all", "1"), ("tasks", "2")]
+    assert mail.take_letters(["all"], 9) == [("all", large)]
+    mail.drop_mailbox("tasks")
+    mail.keep_mailbox("tasks", [], 60)
+    assert mail.take_letters(["tasks", "all"], 9) == mail.take_letters([], 9) == []
+
+
+@on_every_store
+def test_names_are_compared_exactly_and_have_a_limit(mail):
+    names = ["a", "A", "a ", "ä", "%s'\\\x06", "".join(chr(0x1F000 + 7 * n) for n in range(255))]
+    for name in names:
+        mail.keep_mailbox(name, [(name, name)], 60)
+    for n, name in enumerate(names):
+        assert mail.post(name, lambda _: True, str(n), 60) == mail.post(name, name, str(n), 60) == 1
+        assert mail.take_letters(names, 9) == [(name, str(n))] * 2
+    for name, key in ("b" * 256, ""), ("a", "b" * 256), ("bbb\0", ""):
+        with pytest.raises(UsageError, match=r"bbb.*at most 255"):
+            mail.keep_mailbox(name, [("events", key)], 60)
+
+
+@on_every_store
+def test_mail_expires_and_housekeeping_deletes_it(place, mail):
+    for name, seconds in ("long", 600), ("short", 60), ("again", 60):
+        mail.keep_mailbox(name, EVENTS, seconds)
+    mail.post("events", "task.#", "lasting", 600)
+    mail.post("events", "task.#", "brief", 60)
+    place.house.bed.pass_time(100)
+    assert mail.take_letters(["short", "again"], 9) == []
+    assert [mail.count_letters("long"), mail.count_letters("short"), mail.post("", "short", "late", 60)] == [1, 0, 0]
+    mail.keep_mailbox("again", [], 600)
+    assert mail.take_letters(["again"], 9) == []
+    assert mail.post("events", "task.#", "new", 60) == 1
+    place.house.keep_house()
+    assert stored(place) == [2, 2, 2, 0]
+    assert mail.take_letters(["long"], 9) == [("long", "lasting"), ("long", "new")]
+
+
+@on_every_store
+def test_no_two_takers_get_the_same_letter(place, mail):
+    def take(_):
+        with closing(place.store.link("taker")) as link:
+            return [
+                int(body) for got in iter(lambda: link.run(place.store.take_letters(["a"], 3)), []) for _, body in got
+            ]
+
+    mail.keep_mailbox("a", [], 60)
+    for n in range(60):
+        mail.post("", "a", str(n), 60)
+    with ThreadPoolExecutor(3) as threads:
+        assert sorted(n for got in threads.map(take, range(3)) for n in got) == list(range(60))
+
+
+@on("sqlite", POSTGRES)
+def test_an_empty_take_and_a_post_to_nobody_write_nothing(place, mail):
+    mail.keep_mailbox("a", EVENTS, 60)
+    idle = place.store.take_letters(["a"], 9), place.store.post("events", "other", "1", 60)
+    with place.engine.connect() as other, closing(place.store.link("idle", 2)) as link:
+        if place.store.dialect == "sqlite":
+            other.exec_driver_sql("delete from charge")  # takes the lock of the writers
+            assert [link.run(txn) for txn in idle] == [[], 0]
+        else:
+            assert [place.store.drive(other, txn) for txn in idle] == [[], 0]
+            assert other.scalar(sa.text("select pg_current_xact_id_if_assigned()")) is None
+
+
+@on_every_store
+def test_the_length_of_a_queue_counts_due_jobs_and_waiting_runs(place, mail):
+    house, queue = place.house, place.house.job().queue
+    house.submit(house.job(), house.job(), house.job(queue="other"), house.job(when=Once(after=600.0)))
+    assert mail.queue_length(queue) == 2
+    first, _ = (each for each in house.claim(house.join()) if each.queue == queue)
+    assert mail.queue_length(queue) == 2
+    house.begin(house.join("worker"), first)
+    assert [mail.queue_length(queue), mail.queue_length("unknown")] == [1, 0]
+
+
+@on_every_store
+def test_the_latest_start_is_kept_while_its_run_is_live(place, mail):
+    key = running(place)
+    gone = [(RunKey(new_job_id(), TICK), 1) for _ in range(in_postgres.AT_ONCE + 1)]
+    mail.note_starts([])
+    assert not mail.has_started(key, 1)
+    mail.note_starts([(key, 1), *gone, (key, 2)])
+    assert [mail.has_started(key, n) for n in (1, 2)] == [False, True]
+    mail.note_starts([(key, 1)])  # as after a redrive
+    place.house.keep_house()
+    assert [mail.has_started(key, n) for n in (1, 2)] == [True, False]
+    assert stored(place)[3] == 1
+
+
+@on_servers
+def test_a_locked_run_keeps_its_note_and_does_not_hold_it_up(place, mail):
+    key = running(place)
+    with place.engine.begin() as other:
+        other.exec_driver_sql(f"select * from {table(place, 'run')} for update")
+        mail.note_starts([(key, 1)])
+        place.house.keep_house()
+    assert mail.has_started(key, 1)
+
+
+@pytest.mark.slow
+def test_a_worker_can_use_all_of_it_behind_a_pooler(store_url, make_pgbouncer):
+    use_all(make_pgbouncer(store=store_url).url)
+
+
+@pytest.mark.slow
+def test_only_the_role_of_the_workers_may_send_mail(store_url):
+    use_all(trust.as_role("worker", store_url))
+    with closing(open_store(trust.as_role("client", store_url))) as store, closing(store.link("test")) as link:
+        assert link.run(store.queue_length("default")) == 0
+        for txn in store.keep_mailbox("b", [], 60), store.post("", "a", "1", 60), store.take_letters(["a"], 1):
+            with pytest.raises(Unreachable, match="may not do this"):
+                link.run(txn)
+
+
+def use_all(url):
+    with closing(open_store(url)) as store, closing(store.link("test")) as link:
+        mail, key = Calls(store, link.run), RunKey(new_job_id(), TICK)
+        mail.keep_mailbox("a", EVENTS, 60)
+        assert mail.post("events", "task.#", "1", 60) == mail.count_letters("a") == 1
+        assert mail.take_letters(["a"], 9) == [("a", "1")]
+        mail.drop_mailbox("a")
+        mail.note_starts([(key, 1)])
+        assert (mail.has_started(key, 1), mail.queue_length("default")) == (True, 0)
