@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import time
-from functools import wraps
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.client import plans
@@ -17,6 +17,7 @@ from rota.sched.client.base import Awaited, Blocking
 from rota.sched.client.lists import AsyncRows, Rows
 from rota.sched.client.read_methods import ReadMethods
 from rota.sched.client.write_methods import WriteMethods
+from rota.sched.handlers.context import CURRENT
 from rota.sched.model.job import JobRef
 from rota.sched.model.request import Submission
 from rota.sched.store.protocol import PATIENCE
@@ -102,6 +103,8 @@ class Client(Requests, Blocking):
             return order.alarm.sleep(order.seconds)
         if isinstance(order, tuple):
             return self.store.run_on(*order)
+        if waiting := getattr(type(run := CURRENT.get()), "_with_connection", None):
+            return run_now(waiting(run, partial(self._link.run, order), awaited=False))
         return self._link.run(order)
 
 
@@ -146,4 +149,6 @@ class AsyncClient(Requests, Awaited):
             return await order.alarm.asleep(order.seconds)
         if isinstance(order, tuple):
             return await self.store.arun_on(*order)
+        if waiting := getattr(type(run := CURRENT.get()), "_with_connection", None):
+            return await run_awaited(waiting(run, partial(self._link.run, order), awaited=True))
         return await self._link.run(order)

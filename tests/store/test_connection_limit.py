@@ -6,18 +6,22 @@ import asyncio
 import time
 import uuid
 from contextlib import ExitStack, closing
+from functools import partial
 from types import SimpleNamespace
 
 import psycopg
 import pytest
 import sqlalchemy as sa
+from rota import AsyncClient, Client
 from rota.cli.commands.doctor import examine
 from rota.sched import watchdog
 from rota.sched.base.errors import Unreachable
+from rota.sched.handlers.context import CURRENT
 from rota.sched.member.settings import Settings
 from rota.sched.model.policy import Policy
 from rota.sched.store import member_links, open_store
 from rota.sched.store.member_links import MemberLinks
+from rota.sched.store.postgres.connections import session
 from rota.sched.store.transaction import Query, transaction
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits import connection_pools, group_commit
@@ -73,7 +77,19 @@ async def write(worker, ctx):
     await worker.commit([ctx])
 
 
+async def through_client(worker, ctx, kind):
+    CURRENT.set(ctx)
+    if kind is Client:
+        with Client(ctx._pools.store) as client:
+            await asyncio.to_thread(client.submit, send.call(1))
+    else:
+        async with AsyncClient(ctx._pools.store) as client:
+            await client.submit(send.call(1))
+
+
 CALLS = {
+    "client": partial(through_client, kind=Client),
+    "async client": partial(through_client, kind=AsyncClient),
     "transaction": lambda _, ctx: in_block(ctx, "sync", "insert into charge values (1, 0)"),
     "async transaction": lambda _, ctx: in_block(ctx, "async", "insert into charge values (1, 0)"),
     "write": write,
@@ -200,6 +216,16 @@ async def test_a_busy_part_keeps_sharing_if_the_server_refuses_its_connection(fe
             assert await part.run(own_name()) == "rota shared"
 
 
+@on(POSTGRES)
+def test_the_server_frees_the_sessions_of_a_member_that_a_proxy_has_lost(place, few, monkeypatch):
+    monkeypatch.setattr(session, "FORGOTTEN_SECONDS", 1)
+    store = open_store(few)
+    with closing(store.link("heartbeat")) as lost, closing(store.link("client")) as client:
+        assert (lost.run(own_name()), client.run(own_name())) == ("rota heartbeat", "rota client")
+        until(lambda: not place.sql(OPEN.format("heartbeat")))
+        assert (len(place.sql(OPEN.format("client"))) > 0, lost.run(own_name())) == (True, "rota heartbeat")
+
+
 # rota doctor.
 
 
@@ -227,6 +253,14 @@ def test_doctor_compares_the_need_of_the_members_with_the_limit(place, few):
     assert (check.state, check.figures) == ("warning", {"limit": LIMIT, "used": 0, "rota": 0, "need": 23})
     assert "1 live member needs up to 23" in check.text
     assert "raise the connection limit of role few_" in check.remedy
+
+
+@on(POSTGRES)
+def test_doctor_sees_the_limit_of_the_workers_role_from_another_one(place, few):
+    with closing(open_store(few).link("shared")) as worker, closing(place.store.link("shared")) as scheduler:
+        worker.run(own_name())
+        scheduler.run(own_name())
+        assert doctor(place.url)["connections"].text.startswith("the connection limit of role few_")
 
 
 @on(POSTGRES)

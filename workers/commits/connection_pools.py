@@ -52,6 +52,8 @@ class Pools:
         self._pools: dict[sa.Engine | AsyncEngine, _Pool] = {}
         self.line = Line()
         """The runs that wait for a connection that belongs to no engine."""
+        self.client_line = Line()
+        """The runs that wait for the connection of a `Client`."""
 
     @property
     def forked(self) -> bool:

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import RotaError
 from rota.sched.member import monitor
-from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
+from rota.sched.member.lifecycle import EXIT_SECONDS, STOP_SIGNALS, Backoff
 from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics
 
@@ -254,7 +254,7 @@ def run_children(settings: Settings, child: Callable[[Settings, ParentLink], int
             for place in places:
                 place.tend()
     children = [each for place in places for each in place.living()]
-    _drain(children, settings.drain_timeout)
+    _drain(children, settings.drain_timeout + EXIT_SECONDS + 0.5)  # by then, each has given up its connections
     # SIGTERM kills a worker only before it has joined or after it has left. Ctrl-C can end a successor in any way while it starts.
     starting = [place.successor for place in places]
     codes = [each.exitcode or 0 for each in children if each not in starting and each.exitcode != -signal.SIGTERM]
@@ -294,6 +294,8 @@ def _drain(children: list[_Process], seconds: float) -> None:
         for process in children:
             process.poll()
     for process in children:
+        if process.exitcode is None:
+            log.error("killing worker process %s, which has not ended in time", process.pid)
         process.kill()
 
 

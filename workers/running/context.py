@@ -147,6 +147,10 @@ class RunContext:
         """Runs a transaction on a connection of its own."""
         return self._pools.request(self._attempt, txn, awaited=awaited)
 
+    def _with_connection(self, call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+        """Lets a request of any client in this run wait for a connection, as those of the context do."""
+        return self._pools.client_line.take_turn(self._attempt, call, awaited=awaited)
+
     def _record(self, more: Pending) -> None:
         with TURN:
             self._check_in_time()

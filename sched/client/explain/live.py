@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, assert_never
 from rota.sched.base.durations import count_text, rough_text, seconds_between
 from rota.sched.base.ids import short
 from rota.sched.base.shell import word
+from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.client.explain.reasons import (
     Reason,
     missing_members,
@@ -172,6 +173,9 @@ def _running(run: Row, status: StatusView) -> Reason:
     if _works_on(run):
         text = f"{run_text(run)} has failed, but {WORKS_ON}. It counts for overlap and limits until that ends, or {where} is restarted."
         return Reason("running", text, "rota status")
+    if cause := (member["stats"] or {}).get("causes", {}).get(CONNECTION_LIMIT):
+        text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some: {cause}."
+        return Reason("running", f"{text}{stop}", "rota doctor")
     beat = f"Its last heartbeat came {rough_text(member['beat_s'])} ago."
     return Reason(
         "running", f"{run_text(run)} began at {since}, on {where}. {beat}{stop}", f"rota cancel {run_id(run)} --running"

@@ -95,6 +95,8 @@ def _outage(error: Exception) -> str:
         return f"the store cannot write: {line}; free some disk space"
     if isinstance(error, (TimeoutError, DeadlineError)):
         return "the store does not answer: is its host overloaded, or does a commit wait for a standby?"
+    if line.startswith("the connection got no answer"):
+        return f"{line}: Rota opens a new one"
     return f"the store cannot be reached: {line}; is Postgres running, and is ROTA_STORE right?"
 
 
@@ -227,7 +229,7 @@ class _Link:
                 self._connection = yield from self._hosts.connect(self._kind, self._purpose, deadline, autocommit=True)
                 self._connection.deadline = min(deadline, time.monotonic() + self._seconds)
                 yield from self._hosts.examine(self._connection)
-                self._session = Session(self._connection)
+                self._session = Session(self._connection, self._purpose)
                 self._cursor, self._incoming = self._connection.cursor(), _Selector()
                 self._incoming.register(self._connection.fileno(), selectors.EVENT_READ)
                 if (setup := self._session.setup()) is not None:

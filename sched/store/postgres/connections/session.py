@@ -27,6 +27,10 @@ STATEMENT_SECONDS = 30
 IDLE_SECONDS = 10
 """The server ends a transaction that has been idle for this long, and releases its locks. This happens to frozen processes."""
 
+FORGOTTEN_SECONDS = 30
+"""The server ends an idle session of a member after this time. A member pings or closes its idle connections long before, so a proxy has
+lost this one. At a limit of connections, only the server can make room for its replacement."""
+
 _SETTINGS = {
     "statement_timeout": f"{STATEMENT_SECONDS}s",
     "idle_in_transaction_session_timeout": f"{IDLE_SECONDS}s",
@@ -51,10 +55,12 @@ _CHOICES = ("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bit
 class Session:
     """The settings of one connection. `Hosts.examine` has seen it."""
 
-    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any]) -> None:
+    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], purpose: str = "client") -> None:
         tolerate(connection)
         self.pooled = connection.prepare_threshold is None
         self._settings = {**_SETTINGS, **(_SINCE_17 if connection.info.server_version >= 170000 else {})}
+        if not (self.pooled or purpose in {"client", "wait"}):
+            self._settings["idle_session_timeout"] = f"{FORGOTTEN_SECONDS}s"
         self._chosen = _choices(pinned=False, generic=False)
         self._role = getattr(connection, "local_role", str)()
 

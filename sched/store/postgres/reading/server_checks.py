@@ -38,7 +38,7 @@ limits (name, most, datname, usename) as (
   where datname = current_database() and datconnlimit >= 0
   union all
   select format('the connection limit of role %I', rolname), rolconnlimit, null, rolname from pg_roles
-  where rolconnlimit >= 0 and not rolsuper and rolname = all(coalesce((select array_agg(usename) from open where of_member), array[session_user]))
+  where rolconnlimit >= 0 and not rolsuper and rolname = any(coalesce((select array_agg(usename) from open where of_member), array[session_user]))
 )
 select l.name, l.most, count(o.*), count(*) filter (where o.of_member)
 from limits l left join open o on coalesce(o.datname = l.datname, o.usename = l.usename, true) group by l.name, l.most
