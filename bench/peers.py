@@ -7,6 +7,7 @@ With PgQueuer, Rota also runs on Postgres alone.
     enqueue              the system's fastest producer fills the queue, and no worker runs
     single               one producer submits one job at a time and waits until it is stored, and no worker runs
     drain                workers start on the full queue: from the first handler to the last completion
+    naps                 only Celery's tasks: like drain, with tasks that wait for 10 ms, and the memory of the workers
     end_to_end           producer and workers run together: from the first enqueue to the last completion
     insert               like end_to_end, and each job inserts a row into Postgres
     senders              only Celery's tasks: like end_to_end, but with the same producer on Celery and on Rota: one that sends
@@ -35,7 +36,7 @@ import sys
 import tempfile
 import time
 from array import array
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -92,12 +93,14 @@ PEERS = [
     System("procrastinate", 0.25, 435 / FLOOR_DRAINED),
     System("pgqueuer", 5.0, 9_300 / FLOOR_DRAINED),
 ]
-MEASURES = ("enqueue", "single", "drain", "end_to_end", "insert", "senders", "herd")
+MEASURES = ("enqueue", "single", "drain", "naps", "end_to_end", "insert", "senders", "herd")
 SENDERS = ("single", "in_threads", "in_groups")
 COLUMNS = {
     "enqueue": "enqueue per_s",
     "single": "single per_s",
     "drain": "drain per_s",
+    "naps": "naps per_s",
+    "memory_mb": "naps memory_mb",
     "end_to_end": "end_to_end per_s",
     "insert": "insert per_s",
     **{f"sent_{verb}": f"sent_{verb} per_s" for verb in SENDERS},
@@ -116,6 +119,7 @@ CONTESTS = (
     ("enqueue", "enqueue per_s", 1),
     ("single", "single per_s", 1),
     ("drain", "drain per_s", 1),
+    ("naps", "naps per_s", 1),
     ("end_to_end", "end_to_end per_s", 1),
     ("insert", "insert per_s", 1),
     *((f"sent_{verb}", f"sent_{verb} per_s", 1) for verb in SENDERS),
@@ -210,6 +214,16 @@ class Setup:
                 time.sleep(0.1)
         return float(row[1])
 
+    def memory_mb(self) -> float:
+        """Return the memory of the workers with all their child processes. A shared page counts in equal parts."""
+        pids, kilobytes = [process.pid for process in self._running[-1]], 0
+        for pid in pids:
+            with suppress(OSError):
+                lists = [each.read_text() for each in Path(f"/proc/{pid}/task").glob("*/children")]
+                pids += map(int, " ".join(lists).split())
+                kilobytes += int(Path(f"/proc/{pid}/smaps_rollup").read_text().partition("Pss:")[2].split()[0])
+        return kilobytes * 1024 / 1e6
+
     def analyze(self) -> None:
         """Run `analyze`, as autovacuum would a minute later."""
         with psycopg.connect(self.store, autocommit=True) as db:
@@ -284,17 +298,25 @@ class Run:
 
     def drain(self, system: System) -> None:
         """Fill the queue, then start the workers."""
-        jobs = self.jobs(system)
+        self._drain(system, "drain", "noop", self.jobs(system))
+
+    def naps(self, system: System) -> None:
+        """The same with tasks of Celery that wait."""
+        if system.name.startswith("celery"):
+            self._drain(system, "naps", "nap", self.jobs(system) // 2)
+
+    def _drain(self, system: System, measure: str, handler: str, jobs: int) -> None:
         with new_setup(system) as setup, ExitStack() as stack:
-            setup.call("enqueue", jobs)
+            setup.call("enqueue", jobs, handler)
             if system.ours:  # the scheduler fills the queue
                 stack.enter_context(setup.running([["rota", "scheduler"]]))
                 wait_until_published(setup, jobs)
             setup.analyze()
             with setup.working(skip=int(system.ours)):
-                last = setup.wait(jobs)
+                last, memory = setup.wait(jobs), setup.memory_mb()
             times = setup.times()
-        self.record(system.name, "drain", jobs, per_s=(jobs - 1) / (last - times[0]), again=len(times) - jobs)
+        rate = (jobs - 1) / (last - times[0])
+        self.record(system.name, measure, jobs, per_s=rate, again=len(times) - jobs, memory_mb=memory)
 
     def end_to_end(self, system: System) -> None:
         """Run the producer together with warm workers."""

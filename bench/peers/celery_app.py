@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from datetime import UTC, datetime
 
 from celery import Celery, group
@@ -56,7 +57,14 @@ def insert(a: int, b: str) -> None:
     handled()
 
 
-HANDLERS = {"noop": noop, "insert": insert}
+@app.task
+def nap(a: int, b: str) -> None:
+    """Wait for 10 ms, as for a service."""
+    time.sleep(0.01)
+    handled()
+
+
+HANDLERS = {"noop": noop, "insert": insert, "nap": nap}
 
 
 def prepare() -> None:

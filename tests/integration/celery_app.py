@@ -6,15 +6,19 @@ import time
 from pathlib import Path
 
 import rota
-from celery import Celery, Task, shared_task, signals
-from celery.exceptions import SoftTimeLimitExceeded
+from celery import Celery, Task, bootsteps, shared_task, signals
+from celery.exceptions import Reject, SoftTimeLimitExceeded
+from kombu import Queue
+from kombu.common import Broadcast
 
 
-def make(folder):
-    made = Celery("shop", broker="amqp://nobody@127.0.0.1:1/", backend=f"file://{folder}/results")
-    made.conf.broker_transport = "rota.contrib.celery:Transport"
-    made.conf.worker_concurrency = 2
-    made.conf.worker_pool = os.environ.get("POOL", "prefork")
+def make(folder, rabbitmq=None):
+    """With the URL of `rabbitmq`, the project does without Rota."""
+    made = Celery("shop", broker=rabbitmq or "amqp://nobody@127.0.0.1:1/", backend=f"file://{folder}/results")
+    made.conf.broker_transport = None if rabbitmq else "rota.contrib.celery:Transport"
+    made.conf.update(worker_concurrency=2, worker_pool=os.environ.get("POOL", "prefork"), worker_lost_wait=0.1)
+    made.conf.update(task_queues=[Queue("celery"), Broadcast("everyone")], worker_send_task_events=True)
+    made.conf.update(control_queue_exclusive=True, event_queue_exclusive=True)
     return made
 
 
@@ -28,9 +32,20 @@ class Noting(Task):
         note("on_failure", task_id, type(error).__name__)
 
 
+class Step(bootsteps.StartStopStep):
+    def start(self, _):
+        note("bootstep", os.getpid())
+
+
 @shared_task(name="shop.pid")
 def pid():
     return os.getpid()
+
+
+@shared_task(name="shop.look", bind=True)
+def look(self):
+    request = self.request
+    return [request.headers["shop"], request.argsrepr, request.properties["delivery_mode"], request.delivery_info]
 
 
 @shared_task(name="shop.soft", soft_time_limit=0.1)
@@ -43,31 +58,54 @@ def soft():
 
 @shared_task(name="shop.hang", base=Noting, bind=True)
 def hang(self):
+    """Ends when a file has its id as the name."""
     note("began", self.request.id)
-    time.sleep(600)
+    while not (Path(os.environ["FOLDER"]) / self.request.id).exists():
+        time.sleep(0.02)
 
 
-@shared_task(name="shop.crash", base=Noting)
+@shared_task(name="shop.crash")
 def crash():
     os.kill(os.getpid(), signal.SIGKILL)
 
 
-@shared_task(name="shop.part", acks_late=True)
+@shared_task(name="shop.stubborn", bind=True, acks_late=True, reject_on_worker_lost=True)
+def stubborn(self):
+    """Dies, is requeued, and retries."""
+    note("stubborn", self.request.retries, self.request.delivery_info["redelivered"])
+    tries = (Path(os.environ["FOLDER"]) / "notes").read_text().count("stubborn")
+    if tries == 1:
+        os.kill(os.getpid(), signal.SIGKILL)
+    if tries < 4:
+        raise Reject(requeue=True) if tries == 2 else self.retry(countdown=0)
+
+
+@shared_task(name="shop.part", acks_late=True, reject_on_worker_lost=True)
 def part(n):
-    note("part", n)
+    note("part", n, os.getpid())
+    rota.current_run().write("insert into public.charge values (:n)", {"n": n})
     time.sleep(0.05)
     return n
 
 
-@shared_task(name="shop.total", acks_late=True)
+@shared_task(name="shop.total", acks_late=True, reject_on_worker_lost=True)
 def total(numbers):
-    note("total", sum(numbers))
     return sum(numbers)
 
 
+@shared_task(name="shop.pay")
+def pay():
+    """Dies after its own commit."""
+    with rota.current_run().transaction(raw=True) as connection:
+        connection.execute("insert into public.charge values (7)")
+        rota.current_run().result([7])
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
 if "FOLDER" in os.environ:
-    app = make(os.environ["FOLDER"])
-    for name in ("worker_init", "worker_ready", "worker_process_init", "worker_process_shutdown", "worker_shutdown"):
+    app = make(os.environ["FOLDER"], os.environ.get("RABBITMQ"))
+    app.steps["consumer"].add(Step)
+    for name in ("worker_ready", "worker_process_init", "worker_shutting_down", "worker_shutdown"):
         getattr(signals, name).connect(lambda name=name, **_: note(name, os.getpid()), weak=False)
 
 native = rota.App("native")

@@ -1,12 +1,9 @@
 """Celery's tasks in a sandbox: what is sent, how it runs, and what the result backend hears. Processes are in tests/integration."""
 
-import asyncio
 import math
-import os
 import uuid
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from contextvars import copy_context
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from unittest import mock
@@ -19,11 +16,12 @@ from kombu import Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import EncodeError, OperationalError
 from rota import Call, Each, Limit, Unreachable, UsageError
-from rota.contrib.celery import adopt, groups, messages, together
+from rota.contrib.celery import adopt, groups, messages
+from rota.sched.client import plans
 from rota.testing import Sandbox
 from sqlalchemy import text
 
-from tests.waiting import BOUND, until
+from tests.waiting import BOUND
 
 
 @pytest.fixture
@@ -171,8 +169,8 @@ def test_routes_and_exchanges_choose_the_queue(celery, start):
         celery.note.apply_async(exchange=topics, routing_key="sms")
     with pytest.raises(UsageError, match="no queue is bound to exchange 'typo' with the key 'sms'"):
         celery.note.apply_async(exchange="typo", routing_key="sms")
-    with pytest.raises(UsageError, match="is a broadcast"):
-        celery.note.apply_async(queue="all")
+    celery.note.apply_async(queue="all")
+    assert sum(job["handler"] == "shop-note" for job in box.client.jobs()) == 1
 
 
 def test_a_project_without_a_broker_url_gets_no_warning(celery, start, caplog):
@@ -189,20 +187,23 @@ def test_a_delay_can_last_for_months(celery, start):
     assert (outcomes(box.advance("99d")), outcomes(box.advance("2d"))) == ([], ["succeeded"])
 
 
-def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(celery, start, monkeypatch):
-    box, submit, failures = start(), together.plans.submitting, [Unreachable("the answer is lost")]
+@pytest.mark.parametrize("twins", [0, 1, 2, 25])
+def test_each_message_with_the_same_id_runs_but_a_repeated_publish_does_not(celery, start, monkeypatch, twins):
+    box, submit, failures = start(), plans.submitting, []
 
     def lose_answer(*args):
-        ref = yield from submit(*args)
-        if failures:
+        (ref,) = refs = yield from submit(*args)
+        if failures and not ref.duplicate:
             raise failures.pop()
-        return ref
+        return refs
 
-    monkeypatch.setattr(together.plans, "submitting", lose_answer)
-    for runs in (3, 1):
-        for _ in range(runs):
+    monkeypatch.setattr(plans, "submitting", lose_answer)
+    for _ in range(2):  # the second time, ended jobs have the keys
+        for _ in range(twins):
             celery.note.apply_async(task_id="same")
-        assert outcomes(box.run_due()) == ["succeeded"] * runs
+        failures.append(Unreachable("the answer is lost"))
+        celery.note.apply_async(task_id="same")
+        assert (failures, outcomes(box.run_due())) == ([], ["succeeded"] * (twins + 1))
     failures.append(Unreachable("the store is away"))
     with pytest.raises(OperationalError, match="the store is away"):
         celery.note.apply_async(retry=False)
@@ -308,7 +309,7 @@ def test_celery_repeats_a_batch_by_its_policy_and_no_task_runs_twice(celery, sta
     group(notes(celery, 1, 2, 3)).apply_async(retry_policy={"max_retries": 5, "interval_step": 0})
     box.run_due()
     assert (batches.sizes, noted(celery)) == ([3] * 6, [1, 2, 3])
-    advice = together.plans._how_to_repeat([mock.Mock(key="k", on_conflict="refuse")])
+    advice = plans._how_to_repeat([mock.Mock(key="k", on_conflict="refuse")])
     batches.failures.append(Unreachable(f"the store is away: {advice}"))
     with pytest.raises(OperationalError, match=r"the store is away: look for the task .* may run twice"):
         group(notes(celery, 4, 5, 6)).apply_async(retry=False)
@@ -349,17 +350,50 @@ def test_an_eager_sandbox_runs_each_task_of_a_group_once(celery, batches):
 
 def test_what_rota_cannot_do_raises_an_error_that_names_it(celery, start):
     start()
-    for call, text_ in (
-        (celery.control.inspect().active, "such as active: use `rota runs --state running`"),
-        (celery.control.purge, "does not purge queues"),
-        (lambda: celery.control.revoke_by_stamped_headers({"a": 1}), "except revoke by id"),
-        (lambda: celery.control.revoke("id", reply=True), "revoke without reply=True"),
-        (lambda: celery.connection().SimpleQueue("own").put("text"), "takes only tasks"),
-    ):
-        with pytest.raises(UsageError, match=text_):
-            call()
-    with pytest.raises(UsageError, match="rpc://"):
-        adopt(Celery("other", backend="rpc://", set_as_current=False))
+    with celery.connection() as connection:
+        for call, text_ in (
+            (lambda: connection.SimpleQueue("own").put("text"), "nothing listens to 'own', and the message is no task"),
+            (lambda: connection.SimpleQueue("own").get(), "cannot deliver the messages of queue 'own'"),
+            (lambda: connection.default_channel.client.llen("celery"), "calls Redis through Celery's broker"),
+            (lambda: celery.note.apply_async(user=object()), "option or header user of a task is no JSON"),
+        ):
+            with pytest.raises(UsageError, match=text_):
+                call()
+        assert not hasattr(connection.default_channel, "client")
+
+
+def test_the_length_of_a_queue_and_a_purge_cover_what_is_due(celery, start):
+    box = start()
+    for countdown in (None, None, 600):
+        celery.note.apply_async([countdown], countdown=countdown)
+    with celery.connection() as connection:
+        assert tuple(connection.default_channel.queue_declare("celery", passive=True)) == ("celery", 2, 0)
+        assert celery.control.purge() == 2
+        assert connection.default_channel.queue_declare("celery").message_count == 0
+    box.advance("1h")
+    assert noted(celery) == [600]
+
+
+def test_results_of_rpc_reach_their_sender(celery, start):
+    celery.conf.result_backend = "rpc://"
+    box = start()
+    results = [celery.add.delay(1, 2), celery.add.delay(1, "x")]
+    assert results[0].state == "PENDING"
+    box.run_due()
+    assert (results[0].get(timeout=BOUND), results[1].state) == (3, "FAILURE")
+
+
+def test_own_options_of_any_type_reach_the_task_and_its_retry(celery, start):
+    @celery.task(bind=True, shared=False)
+    def look(self):
+        celery.calls.append({name: value for name, value in self.request.properties.items() if name[:3] == "my_"})
+        if self.request.retries < 2:
+            raise self.retry(countdown=1, **({"my_list": [2]} if self.request.retries else {}))
+
+    box, own = start(), {"my_id": uuid.UUID(int=7), "my_float": 0.5, "my_list": [1]}
+    look.apply_async(**own)
+    assert outcomes(box.advance("1m")) == ["retry", "succeeded", "succeeded"]
+    assert celery.calls == [own, own, {"my_list": [2]}]
 
 
 @pytest.mark.parametrize("name", ["a" * 101, "zażółć", "a b", "a:b"])
@@ -469,6 +503,37 @@ def test_ignore_and_reject(celery, start, heard):
     assert [type(rejected.result), *(type(call["exception"]) for call in failures)] == [Reject, Reject]
 
 
+@pytest.mark.parametrize("kind", ["group", "frozen"])
+def test_an_odd_exception_is_reported_once(celery, start, kind):
+    @dataclass(frozen=True)
+    class DeclinedError(Exception):
+        code: int
+
+    @celery.task(shared=False)
+    def fails():
+        raise DeclinedError(51) if kind == "frozen" else ExceptionGroup("all", [OSError("x" * 500)] * 25)
+
+    box = start()
+    fails.apply_async(link_error=celery.note.si("errback"))
+    assert (outcomes(box.advance("1h")), noted(celery)) == (["dead"], ["errback"])
+
+
+@pytest.mark.parametrize("change", [0, 1])
+@pytest.mark.parametrize("tick", [False, True])
+def test_a_task_that_is_revoked_while_it_runs_is_not_retried(celery, start, change, tick):
+    @celery.task(bind=True, shared=False, name="poll")
+    def poll(self, page=0):
+        celery.calls.append(self.request.id)
+        celery.control.revoke(self.request.id)
+        raise self.retry(kwargs={"page": page + change}, countdown=1)
+
+    box = start()
+    box.client.apply(adopt(celery))
+    Call("poll", {"page": 0}, "celery").submit() if tick else poll.delay(page=0)
+    box.advance("5m")
+    assert [celery.AsyncResult(each).state for each in celery.calls] == ["REVOKED"]
+
+
 # Ends without a run
 
 
@@ -522,7 +587,7 @@ def test_a_redriven_task_runs_although_it_has_expired(celery, start, monkeypatch
     result = celery.add.apply_async([1, "x"], expires=3600)
     box.run_due()
     later = mock.Mock(now=lambda zone: datetime.now(zone) + timedelta(hours=2))
-    monkeypatch.setattr("rota.contrib.celery.running.datetime", later)
+    monkeypatch.setattr("rota.contrib.celery.delivery.datetime", later)
     box.client.redrive(handler="shop-add", set_arg={"y": 2})
     box.run_due()
     assert result.state == "SUCCESS"
@@ -546,24 +611,6 @@ def test_a_sender_finds_its_app_where_that_is_not_the_current_one(celery, start,
     )  # without those of other tests
     with Celery("empty"):
         assert box.client.get(celery.add.delay(2, 3).id).job["args"]["x"] == 2
-
-
-# The worker
-
-
-def test_the_signals_of_the_worker_are_sent_outside_an_event_loop(celery):
-    """Django's ORM refuses to work in one, too."""
-
-    def receive(signal, **_):
-        celery.calls.append(asyncio.run(asyncio.sleep(0, signal)))
-
-    sent = [signals.worker_init, signals.worker_ready, signals.worker_shutdown]
-    with ExitStack() as stack:
-        for signal in sent:
-            stack.callback(signal.disconnect, signal.connect(receive))
-        with Sandbox(adopt(celery)):
-            pass
-    assert celery.calls == sent
 
 
 # Canvas
@@ -599,7 +646,52 @@ def test_a_repeated_task_sends_the_next_step_of_its_chain_once(celery, start):
     assert celery.calls == [((3,), {})]
 
 
+def test_a_repeated_task_sends_a_task_whose_id_an_earlier_one_has_had(celery, start):
+    @celery.task(shared=False, acks_late=True)
+    def update(version):
+        if version == 2 and not celery.calls[1:]:
+            celery.calls.append((["began"], {}))
+            return
+        celery.note.apply_async([f"version {version}"], task_id="reindex")
+
+    box = start()
+    update.delay(1)
+    box.run_due()
+    update.delay(2)
+    box.kill_worker()
+    box.advance("5m")
+    assert noted(celery) == ["began", "version 1", "version 2"]
+
+
 # What Rota adds
+
+
+@pytest.mark.parametrize("late", [False, True])
+@pytest.mark.parametrize("then", ["returns", "exits", "is lost", "raises", "retries"])
+def test_the_own_transaction_of_a_task_takes_effect_once_and_its_chain_goes_on_unless_it_fails(
+    celery, start, late, then
+):
+    @celery.task(bind=True, shared=False, acks_late=late)
+    def charge(self):
+        with rota.current_run().transaction() as connection:
+            connection.execute(text("insert into charge values (1)"))
+            rota.current_run().result("receipt")
+        if then == "retries":
+            raise self.retry(countdown=1)
+        if then in {"exits", "raises"}:
+            raise SystemExit if then == "exits" else ValueError
+        return "receipt"
+
+    box = start()
+    with box.transaction() as connection:
+        connection.execute(text("create table charge (id int)"))
+    (charge.s().on_error(celery.note.si("errback")) | celery.note.s()).delay()
+    if then == "is lost":
+        box.kill_worker()
+    box.advance("5m")
+    assert noted(celery) == ["errback" if then in {"raises", "retries"} else "receipt"]
+    with box.transaction() as connection:
+        assert connection.execute(text("select id from charge")).all() == [(1,)]
 
 
 def test_a_write_commits_before_the_result_and_with_the_next_step(celery, start):
@@ -666,7 +758,7 @@ def test_a_result_and_its_chord_outlive_a_death_right_after_the_commit_of_a_writ
     forgotten = charge.delay(3)
     box.run_due()
     forgotten.forget()
-    assert outcomes(box.advance("3m"), "celery-succeeded") == []
+    assert outcomes(box.advance("3m")) == []
     forged = {"task": charge.name, "sealed": {"_celery": ["", ""]}}
     box.client.submit(Call("celery-succeeded", forged, "celery"))
     assert "not written by a task" in str(box.run_due()[0].error)
@@ -688,27 +780,3 @@ def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(ce
     assert len(outcomes(box.advance(30), "sync")) == 2
     runs = box.advance("5m")
     assert [len(outcomes(runs, name)) for name in ("sync", "slow")] == [1, 2]
-
-
-@pytest.mark.parametrize(("given", "expected"), [(3, 3), ("3", 3), ("auto", os.cpu_count()), (None, os.cpu_count())])
-def test_the_concurrency_is_that_of_celery(celery, given, expected):
-    celery.conf.worker_concurrency = given
-    assert adopt(celery).defaults["concurrency"] == expected
-
-
-def test_threads_share_commits_and_one_taken_id_hinders_no_other_task(celery, start, monkeypatch):
-    box, sizes, real = start(), [], together.plans.submitting
-    line = together._lines.get()
-    monkeypatch.setattr(together, "WAIT_SECONDS", BOUND)
-    monkeypatch.setattr(together, "plans", mock.Mock(submitting=lambda *a: sizes.append(len(a[1])) or real(*a)))
-    monkeypatch.setattr("rota.contrib.celery.sending._get_active_apps", lambda: [celery])
-    for ids in ("abc", "cde"):
-        line.leader, line.served = object(), 3
-        with ThreadPoolExecutor(3) as pool:
-            sent = [pool.submit(celery.note.apply_async, [name], task_id=name, countdown=9) for name in ids]
-            until(lambda: len(line.waiting) == 3)
-            line.waiting[0].woken.put(None)
-        assert [each.result().id for each in sent] == list(ids)
-    assert sizes == [3, 3]
-    box.advance("1m")
-    assert sorted(args[0] for args, _ in celery.calls) == list("abccde")

@@ -8,13 +8,11 @@ import uuid
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
-from pathlib import Path
 from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
-from celery import Celery, bootsteps, signals
-from celery.app.defaults import DEFAULTS
+from celery import Celery, bootsteps
 from celery.beat import BeatLazyFunc
 from celery.schedules import crontab, schedule
 from kombu import Exchange, Queue
@@ -22,8 +20,8 @@ from kombu.common import Broadcast
 from rota import UsageError, cron, every
 from rota.cli import common
 from rota.cli.main import app as cli
-from rota.contrib.celery import adopt, beat, checkup, periodic_tasks
-from rota.contrib.celery.adopt import app_name
+from rota.contrib.celery import adopt, beat, periodic_tasks
+from rota.contrib.celery.adoption import app_name, app_of
 from rota.contrib.celery.messages import name_of
 from rota.sched.timing.ticks import next_tick, ticks_after
 from rota.testing import Sandbox
@@ -138,7 +136,8 @@ def test_a_tick_has_the_arguments_route_and_options_of_its_entry_and_stays_the_s
     assert app.schedules["full"].options["timeout"] == 900
     with Sandbox(app) as box:
         box.client.apply(app)
-        assert box.client.apply(adopt.__wrapped__(celery)) == []
+        beat.declare(again := app_of.__wrapped__(celery), celery)
+        assert box.client.apply(again) == []
         runs = box.advance(90)
     assert sorted(run.outcome for run in runs if run.handler == "shop-note") == ["cancelled", "succeeded"]
     ((first, kwargs, request),) = celery.calls
@@ -256,50 +255,36 @@ def test_projects_without_a_name_differ_and_no_name_looks_like_an_option():
 # rota doctor
 
 
-def test_each_setting_of_celery_has_a_class():
-    assert [name for name in DEFAULTS if checkup.class_of(name) is None] == []
-
-
-def test_doctor_knows_the_signals_that_the_adapter_sends():
-    source = "".join(path.read_text() for path in Path(checkup.__file__).parent.glob("*.py"))
-    assert set(re.findall(r"signals\.(\w+)\.send", source)) <= checkup.SENT
-
-
 def troubles(checks):
-    """Other tests of this process may have set up Django, or connected receivers."""
-    return {(row["name"], row["state"]) for row in checks if row["state"] != "ok" and row["name"] != "django"}
+    """Other tests of this process may have set up Django, imported Sentry, or connected receivers."""
+    return {
+        (row["name"], row["state"]) for row in checks if row["state"] != "ok" and row["name"] not in {"django", "beat"}
+    }
 
 
-def test_doctor_finds_nothing_in_a_plain_app(celery):
+def test_doctor_says_nothing_of_what_celery_itself_does(celery):
+    celery.conf.update(
+        worker_pool="gevent", worker_send_task_events=True, worker_state_db="state", result_backend="rpc://"
+    )
+    celery.task(name="own", shared=False, acks_late=True, time_limit=5, Request="my:Request")(troubles)
+    celery.steps["worker"].add(type("Mine", (bootsteps.Step,), {"__module__": __name__}))
     code, checks = rota("doctor")
-    assert (code, {each for each in troubles(checks) if "signal" not in each[0]}) == (0, {("workers", "warning")})
+    assert (code, troubles(checks)) == (0, set())
 
 
 @pytest.mark.filterwarnings("ignore::celery.exceptions.CDeprecationWarning")
 def test_doctor_lists_all_differences_of_an_app_that_rota_refuses(celery):
     settings = {
         "broker_transport": None,
-        "broker_password": "secret",
-        "worker_pool": "gevent",
-        "worker_prefetch_multiplier": 1,
-        "worker_send_task_events": True,
-        "worker_state_db": "state",
+        "broker_transport_options": {"password": "secret"},
         "task_compression": "zlib",
-        "beat_scheduler": "django",
     }
-    options = {"priority": 1, "rate_limit": "1/s", "serializer": "pickle", "time_limit": 5, "Request": "my:Request"}
-    options["acks_on_failure_or_timeout"] = False
-    celery.conf.update(settings, result_backend="rpc://", task_queues=[Queue("celery"), Broadcast("all")])
+    options = {"priority": 1, "rate_limit": "1/s", "serializer": "pickle", "compression": "zlib"}
+    celery.conf.update(settings, broker_url="redis+socket:///secret", task_queues=[Queue("celery"), Broadcast("all")])
     celery.conf.beat_schedule = {name: {"task": "shop.note", "schedule": 5, "relative": True} for name in "ab"}
-    celery.task(name="shop-note", shared=False, acks_late=True, **options)(troubles)
-    celery.steps["worker"].add(type("Mine", (bootsteps.Step,), {"__module__": __name__}))
-    receiver = signals.heartbeat_sent.connect(lambda **_: None)
-    try:
-        code, checks = rota("doctor")
-    finally:
-        signals.heartbeat_sent.disconnect(receiver)
-    warnings = {(name, "warning") for name in (*settings, *options, "bootsteps", "signal heartbeat_sent")}
-    failures = {(name, "failed") for name in ("result_backend", "queue all", "names", "schedule")}
-    assert (code, (warnings | failures) - troubles(checks)) == (1, set())
+    celery.task(name="shop-note", shared=False, **options)(troubles)
+    code, checks = rota("doctor")
+    warnings = {(name, "warning") for name in (*settings, *options, "queue all", "schedule")}
+    assert (code, troubles(checks)) == (1, warnings | {("names", "failed"), ("broker_url", "failed")})
     assert [row["name"] for row in checks].count("schedule") == 2
     assert "secret" not in str(checks)

@@ -2,10 +2,10 @@
 
     app.conf.broker_transport = "rota.contrib.celery:Transport"
 
-Celery's own worker runs the tasks (docs/explanation/celery.md). A sender imports only the first of these groups:
+Celery's own worker runs the tasks (docs/guides/celery.md). A sender imports only the first of these groups:
 
     send      transport, mailboxes, groups, sending, messages
-    run       intake (the worker's main process), delivery, running and commits (the pool), ends, adoption, launch
+    run       intake, pooled and delivery (the worker's main process), running and commits (its pool), ends, adoption, launch
     schedule  beat, periodic_tasks
 """
 

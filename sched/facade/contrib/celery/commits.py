@@ -120,6 +120,8 @@ def watch(backend: Any) -> None:
             if sender.resumes or attempt.lost or attempt.superseded:
                 return
         mark_as_failure(task_id, exc, *args, **more)
+        if sender:
+            sender.heard = True
 
     backend.mark_as_done, backend.mark_as_failure = done, failure
 

@@ -46,9 +46,8 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
         kind, encoding, body = whole["type"], whole["encoding"], messages.bytes_of(whole)
     else:
         headers.pop("compression", None)
-        kind, encoding, body = serialization.dumps(
-            message.body, "json" if messages.JSON in accepted else task.serializer
-        )
+        serializer = serialization.registry.type_to_name[messages.JSON if messages.JSON in accepted else min(accepted)]
+        kind, encoding, body = serialization.dumps(message.body, serializer)
     return kombu.Message(
         body,
         content_type=kind,

@@ -11,14 +11,13 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from billiard.einfo import ExceptionInfo
 from celery import signals
 from celery.app.task import Context as Request
 from celery.app.trace import trace_task_ret
-from celery.exceptions import Ignore, Retry
+from celery.exceptions import Ignore, Reject, Retry
 from celery.utils.imports import symbol_by_name
 from rota.contrib.celery import commits, delivery, ends, messages, sending
 from rota.contrib.celery.sending import SENDER, Sender, Sent
@@ -72,7 +71,7 @@ def run(task: Any, ctx: Any, arguments: Mapping[str, Any]) -> Any:
     request = symbol_by_name(task.Request)(message, app=task.app, task=task, on_reject=lambda *w: requeued.append(w[2]))
     if request.revoked():
         raise Cancel(ends.DISCARDED)
-    signals.task_received.send(sender=SimpleNamespace(app=task.app, hostname=request.hostname), request=request)
+    signals.task_received.send(sender=task, request=request)
     words = task.name, request.id, request.request_dict, request.body, request.content_type, request.content_encoding
     traced, request.acknowledged = Traced(partial(trace_task_ret, app=task.app), words), not task.acks_late
     try:
@@ -127,9 +126,10 @@ def _end(task: Any, sender: Sender, arguments: Mapping[str, Any], outcome: Seque
     if again is not None:
         raise _again(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
-        if isinstance(error, _SIGNALS):
-            raise ends.reported(NoRetry(f"the task failed with {type(error).__name__}: {error}")) from error
-        raise ends.reported(error)
+        final = (
+            NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error
+        )
+        raise ends.reported(final) if sender.heard or isinstance(error, Reject) else final
     attempt.completed = False  # a commit has only stored a checkpoint
     if isinstance(error, Retry):
         return f"retried as another job, with the key {sending.key_of(sender.task_id)} or that key and #2"
@@ -159,7 +159,11 @@ def _same_run(task: Any, sender: Sender, arguments: Mapping[str, Any]) -> Sent |
             here = (sent.call.queue, sent.call.handler) == (sender.attempt.delivered.queue, sender.ctx.handler)
             counted = new.headers["retries"] == sender.request["retries"] + 1
             expires = sending.instant(new.headers.get("expires")) == sending.instant(sender.request.get("expires"))
-            own = [name for name, value in new.properties.items() if value and name not in messages.OF_THE_WIRE]
+            own = [
+                name
+                for name in new.properties.keys() - messages.OF_THE_WIRE - new.headers.keys()
+                if new.properties[name]
+            ]
             kept = all(old.properties.get(name) == new.properties[name] for name in own)
             if here and counted and expires and kept and _essence(task, old) == _essence(task, new):
                 return sent

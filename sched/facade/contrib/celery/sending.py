@@ -80,6 +80,7 @@ class Sender:
     later: the messages that were sent while writes were pending.
     result, kept: once the task has returned, its result, and the same unless Celery ignores it.
     resumes: its writes may have committed, and another attempt has to do the rest if this one fails.
+    heard: the result backend has its failure.
     """
 
     ctx: Any
@@ -91,6 +92,7 @@ class Sender:
     result: tuple[Any] | None = None
     kept: tuple[Any] | None = None
     resumes: bool = False
+    heard: bool = False
 
     @property
     def task_id(self) -> str:

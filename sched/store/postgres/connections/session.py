@@ -55,7 +55,9 @@ _CHOICES = ("enable_seqscan", "enable_hashjoin", "enable_mergejoin", "enable_bit
 class Session:
     """The settings of one connection. `Hosts.examine` has seen it."""
 
-    def __init__(self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], purpose: str = "client") -> None:
+    def __init__(
+        self, connection: psycopg.Connection[Any] | psycopg.AsyncConnection[Any], purpose: str = "client"
+    ) -> None:
         tolerate(connection)
         self.pooled = connection.prepare_threshold is None
         self._settings = {**_SETTINGS, **(_SINCE_17 if connection.info.server_version >= 170000 else {})}
