@@ -2,10 +2,12 @@
 
 import os
 import random
+import secrets
 import signal
 import subprocess
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from urllib.parse import unquote, urlsplit
 
 import pytest
 from celery import chord
@@ -91,11 +93,19 @@ def project(store_url, broker_url, tmp_path, monkeypatch):
         yield made
 
 
+@pytest.fixture
+def rabbitmq(management, broker_url):
+    """The URL of a user who may declare Celery's queues in the test's vhost."""
+    name, rights = f"celery-{secrets.token_hex(4)}", dict.fromkeys(("configure", "write", "read"), ".*")
+    yield management.create_user(name, unquote(urlsplit(broker_url).path[1:]), **rights)
+    management.delete_user(name)
+
+
 @pytest.mark.empty_vhost
 @pytest.mark.parametrize("way", ["celery on RabbitMQ", "celery on Rota", "rota on Rota"])
-def test_a_project_sees_the_same_as_on_rabbitmq(store_url, broker_url, tmp_path, monkeypatch, way):
+def test_a_project_sees_the_same_as_on_rabbitmq(store_url, broker_url, rabbitmq, tmp_path, monkeypatch, way):
     on_rota = way.endswith("Rota")
-    with project_on(store_url, broker_url, tmp_path, monkeypatch, None if on_rota else broker_url) as project:
+    with project_on(store_url, broker_url, tmp_path, monkeypatch, None if on_rota else rabbitmq) as project:
         if on_rota:
             project.fleet.start("scheduler")
         check_queue_length_and_purge(project)

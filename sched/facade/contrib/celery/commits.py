@@ -88,7 +88,7 @@ def resume(task: Any, request: dict[str, Any], message: messages.Message, done: 
     return (1, value, seconds) if failure else (0, text, seconds)
 
 
-def watch(backend: Any) -> None:
+def watch(backend: Any) -> None:  # noqa: C901 - two wrappers
     """Makes a backend commit a run's writes before it stores the success, and store no end of a run that goes on. Each thread has its own."""
     if "mark_as_done" in vars(backend):
         return
