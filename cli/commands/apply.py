@@ -9,7 +9,7 @@ import typer
 from rota.cli import common
 from rota.cli.common import command
 from rota.cli.options import DRY_RUN, STORE, argument, flag
-from rota.cli.render import output
+from rota.cli.render import output, rows
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -60,9 +60,11 @@ def _lines(each: Applied) -> Iterator[str]:
     more = NOTES.get(each.what, f": {each.what}")
     yield f"{MARKS[each.what]} {each.name}{more}"
     for name, value in each.after.items():
-        before = f"{_brief(each.before.get(name))} -> " if each.what != "added" else ""
-        yield f"    {name}: {before}{_brief(value)}"
+        before = f"{_brief(name, each.before.get(name))} -> " if each.what != "added" else ""
+        yield f"    {name}: {before}{_brief(name, value)}"
 
 
-def _brief(value: object) -> str:
-    return "default" if value is None else output.brief(value, 100)
+def _brief(name: str, value: object) -> str:
+    if value is None:
+        return "default"
+    return rows.arguments({"args": value}, 100) if name == "args" else output.brief(value, 100)

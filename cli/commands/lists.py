@@ -80,4 +80,4 @@ def dead(client: Client, limit: int | None, *, causes: bool, **which: Any) -> No
 
 def _print(kind: RowKind, found: Iterable[Mapping[str, Any]]) -> None:
     listed = [{name: value for name, value in row.items() if name != "state" or kind == "run"} for row in found]
-    output.listing(listed, rows.COLUMNS[kind], "no jobs" if kind == "job" else "no runs")
+    output.listing(listed, rows.columns(kind, listed), "no jobs" if kind == "job" else "no runs")

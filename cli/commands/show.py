@@ -10,7 +10,7 @@ import typer
 from rota.cli.common import command
 from rota.cli.options import flag, text
 from rota.cli.render import output, rows
-from rota.sched.base.errors import ResultLost
+from rota.sched.base.errors import NotFound, ResultLost
 from rota.sched.client.explain import explain as reasons_of
 
 if TYPE_CHECKING:
@@ -44,7 +44,11 @@ def explain(client: Client, job: Target) -> None:
     The reason that matters most comes first. Each comes with a command that helps. If the job has run, this says when, and
     what delayed it.
     """
-    for reason in client.explain(job):
+    reasons = client.explain(job)
+    if not output.scripted.get():
+        with suppress(NotFound):  # a full id has an explanation even if the store has forgotten its job
+            output.say(*rows.task_lines(client.get(job)))
+    for reason in reasons:
         remedy = [f"  -> {reason.remedy}"] if reason.remedy else []
         output.report(reason._asdict(), f"{reason.title}. {reason.text}", *remedy)
 

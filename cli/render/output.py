@@ -32,7 +32,10 @@ scripted: ContextVar[bool] = ContextVar("scripted", default=False)
 """Whether the command was called with --json. In this case, `say` and `table` print nothing."""
 
 NARROW = 20
-"""The smallest width of a table's columns, except for the first."""
+"""The smallest width of a table's columns, except for the first, which is never cut."""
+
+TASK_ID = "TASK ID"
+"""The title of a column that is never cut either, so that people can copy it."""
 
 CONTINUED = "    | "
 
@@ -126,14 +129,14 @@ def table(columns: Sequence[str], rows: Iterable[Sequence[object]], empty: str) 
         say(empty)
         return
     first, *others = (max(map(len, column)) for column in zip_longest(columns, *cells, fillvalue=""))
-    narrowest = [min(each, NARROW) for each in others]
+    narrowest = [each if title == TASK_ID else min(each, NARROW) for title, each in zip(columns[1:], others, strict=True)]
     if first + sum(narrowest) + 2 * len(others) > width():
         for row in cells:
             _stacked(columns, row)
         return
     made = Table(box=None, pad_edge=False, header_style="bold")
     for n, (column, least) in enumerate(zip(columns, [first, *narrowest], strict=True)):
-        made.add_column(column, no_wrap=n == 0, overflow="fold", min_width=least)
+        made.add_column(column, no_wrap=n == 0 or column == TASK_ID, overflow="fold", min_width=least)
     for row in cells:
         made.add_row(*row)
     draw(made)
@@ -143,7 +146,7 @@ def _stacked(columns: Sequence[str], row: Sequence[str]) -> None:
     """Prints a row as several lines: the first cell, and below it the others with their titles. Wraps only long cells."""
     others = [f"{title} {cell}" for title, cell in zip(columns[1:], row[1:], strict=False) if cell]
     text = "   ".join(each.replace(" ", "\xa0") if len(each) < 2 * NARROW else each for each in others)
-    lines = wrap(text, width(), initial_indent="  ", subsequent_indent="  ")
+    lines = wrap(text, width(), initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)
     say(*(line.replace("\xa0", " ") for line in [row[0], *lines]))
 
 

@@ -9,19 +9,20 @@ from rota.cli.render.output import brief
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
+from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import is_waiting
 from rota.sched.model.policy import stored_field
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from rich.text import Text
     from rota.cli.render.output import Columns
     from rota.sched.client.explain import Reason
     from rota.sched.model.names import HandlerRow
-    from rota.sched.store.views import JobView, Row
+    from rota.sched.store.views import JobView, Row, RowKind
 
 
 def schedule(job: Row) -> str:
@@ -94,16 +95,28 @@ def redriven(run: Row) -> str:
     return ""
 
 
+def arguments(row: Row, most: int = 200) -> str:
+    """The beginning of the arguments of a job or run, or of the text that stands for hidden ones."""
+    shown = shown_args(row)
+    return output.cut(shown, most) if isinstance(shown, str) else brief(shown, most)
+
+
+def task_lines(view: JobView) -> list[str]:
+    """A line with Celery's name and id of a job's task. Nothing for other jobs."""
+    name, task_id = task_of(view.job or next(iter([*view.runs, *view.dead, *view.history]), {}))
+    return [" ".join(filter(None, ["task", name, task_id and f"with id {task_id}"]))] if name or task_id else []
+
+
 _RUN: Columns = {
     "RUN": lambda run: output.run_id(run["job_id"], run["scheduled_for"]),
-    "HANDLER": "handler",
+    "HANDLER": handler_text,
     "QUEUE": "queue",
 }
 COLUMNS: dict[str, Columns] = {
     "job": {
         "ID": lambda job: short(job["id"]),
         "NAME": "name",
-        "HANDLER": "handler",
+        "HANDLER": handler_text,
         "QUEUE": "queue",
         "NEXT RUN (UTC)": next_run,
         "SCHEDULE": schedule,
@@ -130,6 +143,15 @@ COLUMNS: dict[str, Columns] = {
 }
 """The columns of each list that `Store.find` returns."""
 
+
+def columns(kind: RowKind, found: Sequence[Row]) -> Columns:
+    """The columns for these rows. If there are tasks of Celery among them, their ids follow the handler."""
+    listed = list(COLUMNS[kind].items())
+    if any(task_of(row).id for row in found):
+        listed.insert(list(COLUMNS[kind]).index("HANDLER") + 1, (output.TASK_ID, lambda row: task_of(row).id))
+    return dict(listed)
+
+
 _NOTES = {
     "retry_at": "next attempt at {retry_at}",
     "catchup": "claimed late",
@@ -151,6 +173,7 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     from rich.text import Text  # noqa: PLC0415 - keeps `rota --help` fast
 
     yield f"job {view.id}: {view.state}"
+    yield from (f"  {line}" for line in task_lines(view))
     for each in reasons:
         line = f"  {each.title}. {each.text}" + (f" -> {each.remedy}" if each.remedy else "")
         yield Text(line, "red") if each.code == "overdue" else line
@@ -177,7 +200,7 @@ def _future(view: JobView, job: Row) -> Iterator[str]:
     if view.needs:
         yield f"  {waits_text(view)} ({member_states(view.needs)})"
     yield "  " + ", ".join(filter(None, [schedule(job) or "once", policies(job)]))
-    yield f"  args {brief(job['args'])}"
+    yield f"  args {arguments(job)}"
     if job["runs_left"] is not None:
         yield f"  ends after {count_text(job['runs_left'], 'more run')}"
     if job["policy"]:
@@ -196,7 +219,7 @@ def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: b
     if why := reason(run):
         yield f"  {why}"
     if whole:
-        yield f"  args {brief(run['args'])}"
+        yield f"  args {arguments(run)}"
     if run.get("result") is not None:
         yield f"  result {brief(run['result'])}"
     if run.get("late_result"):

@@ -6,14 +6,16 @@ from typing import TYPE_CHECKING
 
 from rota.cli.render.output import duration
 from rota.sched.model.trends import failed_share
+from rota.sched.model.celery_tasks import name_of
 
 if TYPE_CHECKING:
     from rota.sched.model.trends import HandlerFigures, HandlerPeriod
 
 
 def of_handler(rows: list[HandlerFigures], name: str | None) -> list[HandlerFigures]:
-    """The rows of a handler, which is named with or without its app. All rows for None."""
-    return [row for row in rows if name in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
+    """The rows of a handler, which is named with or without its app, or as a task of Celery. All rows for None."""
+    found = [row for row in rows if name in {None, row["handler"], f"{row['app']}.{row['handler']}"}]
+    return found or [row for row in rows if row["handler"] == name_of(name or "")]
 
 
 def rate_text(period: HandlerPeriod) -> str:

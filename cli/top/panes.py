@@ -15,6 +15,7 @@ from rota.cli.render.status import Rates, picture
 from rota.cli.render.trends import changes_text, failed_text, of_handler, rate_text
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import short
+from rota.sched.model.celery_tasks import handler_text, task_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
 
 LISTED = 500
 """The most rows of a pane."""
+WIDE = 130
+"""From this width on, a pane has room for the whole id of a task."""
 
 
 class Pane(NamedTuple):
@@ -88,7 +91,7 @@ PANES = (
         [
             ("RUN OF (UTC)", 19, lambda run: output.when(run["scheduled_for"])),
             ("STATE", 8, lambda run: run["state"]),
-            ("HANDLER", 20, lambda run: run["handler"]),
+            ("HANDLER", 20, handler_text),
             ("QUEUE", 10, lambda run: run["queue"]),
             ("REASON", 0, rows.reason),
         ],
@@ -189,8 +192,14 @@ class Top:
         pane = PANES[self._pane]
         if pane is None or not self._filter:
             return self._rows
-        word = self._filter.lower()
-        return [row for row in self._rows if any(word in str(value(row)).lower() for _, _, value in pane.columns)]
+        word, columns = self._filter.lower(), _with_tasks(pane, self._rows, WIDE).columns
+        dashed = word.replace(".", "-")  # a row that stands for many runs has only the handler of their task
+        return [
+            row
+            for row in self._rows
+            if any(word in str(value(row)).lower() for _, _, value in columns)
+            or (dashed != word and dashed in row.get("handler", "").lower())
+        ]
 
     def press(self, key: str) -> bool:
         """Reacts to a key. Returns False if the user quits."""
@@ -260,7 +269,7 @@ class Top:
         if pane is None:
             assert self.view is not None
             return [*picture(self.view, self._rates, width, height - 1), foot]
-        found, room = self._shown(), height - 2
+        pane, found, room = _with_tasks(pane, self._rows, width), self._shown(), height - 2
         self._cursor = max(0, min(self._cursor, len(found) - 1))
         first = max(0, self._cursor - room + 1)
         drawn = [Text(_line(pane, [title for title, _, _ in pane.columns], width), "bold")]
@@ -293,6 +302,20 @@ class Top:
         keys = {key: ACTIONS[choose({"paused": False})].title for key, choose in pane.keys.items()} if pane else {}
         acts = "".join(f"   {key} {title.lower()}" for key, title in keys.items())
         return Text(f"Enter opens   / filters{acts}   q quits" if pane else "1 to 6 change the view   q quits", "dim")
+
+
+def _with_tasks(pane: Pane, found: Sequence[Row], width: int) -> Pane:
+    """The pane with columns for Celery's names and ids, if its rows have any. A narrow pane has the beginning of each id."""
+    tasks, wide = [task_of(row) for row in found], width >= WIDE
+    *columns, last = pane.columns
+    if any(task.name for task in tasks):
+        name = ("HANDLER", 32 if wide else 20, handler_text)
+        if all(title != "HANDLER" for title, _, _ in columns):
+            columns += [name] if wide else []
+        columns = [name if each[0] == "HANDLER" else each for each in columns]
+    if any(task.id for task in tasks):
+        columns.append((output.TASK_ID, 36 if wide else 8, lambda row: task_of(row).id))
+    return pane._replace(columns=[*columns, last])
 
 
 def _line(pane: Pane, cells: Sequence[str], width: int) -> str:

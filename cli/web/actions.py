@@ -21,6 +21,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import id_range
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
 from rota.sched.client.members import dead_below
+from rota.sched.model.celery_tasks import handler_text, is_editable
 from rota.sched.model.filters import one_line
 from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.needs import is_waiting
@@ -54,6 +55,8 @@ async def ask(desk: Desk, query: Query) -> Context:
     if action.command != "update":
         return _page(action, fields | {each.name: each.value for each in action.inputs if each.name in names})
     version, values = await _current(desk, query.get("id", ""))
+    if "args" not in values:
+        action = action._replace(says=f"{action.says} To change an argument of this task, use `rota update --arg`.")
     before = {f"was:{name}": value for name, value in values.items()}
     return _page(action, fields | values | before | {"version": version, "reason": ""})
 
@@ -65,7 +68,9 @@ async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
     if row is None:
         raise UsageError("this job has ended, so it cannot be changed")
     args = json.dumps(row["args"], ensure_ascii=False)
-    values = {"queue": row["queue"], "args": args if len(args) <= LARGE else LEFT_OUT_JSON}
+    values = {"queue": row["queue"]}
+    if is_editable(row):
+        values["args"] = args if len(args) <= LARGE else LEFT_OUT_JSON
     if isinstance(schedule := row.get("schedule"), dict) and schedule:
         known = {"tz": "UTC", "misfire": "run_latest", "overlap": "allow", **schedule}
         names = ("cron" if "cron" in schedule else "every", "tz", "misfire", "overlap")
@@ -84,7 +89,7 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     if len(states) <= NAMED:
         rows = await of_jobs(desk.client, {LISTS[query["rows"]].kind: [_job(each) for each in states]})
         named = (rows.get(_job(each)) for each in states)
-        fields["names"] = "\n".join(one_line(f"{row['handler']} {label(row)}") for row in named if row)
+        fields["names"] = "\n".join(one_line(f"{handler_text(row)} {label(row)}") for row in named if row)
     fields["states"] = ", ".join(f"{n:,} {state}" for state, n in Counter(states.values()).most_common())
     if more:
         fields["states"] += f". More than {MOST:,} match: repeat this for the others"

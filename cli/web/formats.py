@@ -14,6 +14,7 @@ from rota.cli.render import output, rows
 from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
 from rota.sched.base.sizes import LARGE
+from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.limits.held import is_paused
@@ -125,8 +126,8 @@ def kind(row: Row) -> str:
 
 
 def label(row: Row) -> str:
-    """The name or key of a job or run, or else its short id."""
-    return str(row.get("label") or row.get("name") or short(row.get("job_id") or row["id"]))
+    """The name or key of a job or run, or else its short id. A task of Celery has its own id, which outlasts its key."""
+    return str(task_of(row).id or row.get("label") or row.get("name") or short(row.get("job_id") or row["id"]))
 
 
 def holder(run: Row) -> str:
@@ -155,6 +156,12 @@ def as_json(value: Any) -> str:
     return text if len(text) <= LARGE else f"{text[:LARGE]}…\n`rota show --json` prints the rest."
 
 
+def arguments(row: Row) -> str:
+    """The arguments of a job or run on several lines, or the text that stands for hidden ones."""
+    shown = shown_args(row)
+    return output.cut(shown, LARGE) if isinstance(shown, str) else as_json(shown)
+
+
 def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:
     """People can edit the store by hand. A value that cannot be formatted becomes a question mark, and does not hide the others."""
 
@@ -169,11 +176,13 @@ def _tolerant(filter_: Callable[..., Any]) -> Callable[..., Any]:
 
 
 _ALL: dict[str, Callable[..., Any]] = {
+    "arguments": arguments,
     "as_json": as_json,
     "change": change_text,
-    "compact": lambda value: output.brief(value, 500),
+    "compact": lambda row: rows.arguments(row, 500),
     "duration": duration,
     "expression": expression,
+    "handler": handler_text,
     "holder": holder,
     "job_state": rows.job_state,
     "kind": kind,
@@ -194,6 +203,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "short": short,
     "state": state,
     "target": target,
+    "task": task_of,
     "took": took,
     "waiting": lambda job: is_waiting(job["policy"]),
 }

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import check_callback, check_count, check_flags
 from rota.sched.base.errors import NotFound, Refused, UsageError
-from rota.sched.client.lists import check_state, only_of_dead
+from rota.sched.client.lists import by_task_name, check_state, only_of_dead
 from rota.sched.client.members import cancelling_members
 from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancelled
@@ -84,7 +84,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
         kinds.append("job")
     if state not in JOB_STATES:
         kinds.append("run")
-    chosen = Filter(**given, state=state, limit=None, page=PORTION)
+    chosen = yield from by_task_name(store, Filter(**given, state=state, limit=None, page=PORTION))
     yield from _check_names(store, chosen)
     return (yield from _walk(store, kinds, chosen, cancel, limit=limit, progress=progress, dry_run=dry_run))
 

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, quoted
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import id_range
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.job import JobRef
+from rota.sched.model.names import split_handler
 from rota.sched.model.states import OUTCOMES, STATES
 from rota.sched.store.common.large_args import is_brief, whole
 from rota.sched.store.transaction import transaction
@@ -23,10 +25,12 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Mapping, Sequence
 
     from rota.sched.client.plans import Plan
+    from rota.sched.model.filters import Selection
     from rota.sched.store.protocol import Store
     from rota.sched.store.views import CauseRow, DayRow, JobRow, Page, RowKind, RunRow
 
 T_co = TypeVar("T_co", covariant=True)
+S = TypeVar("S", bound="Selection")
 
 PAGE = 1000
 """The most rows that a list without a limit reads at once."""
@@ -47,6 +51,8 @@ class Listing(Generic[T_co]):
 
     def next_page(self, store: Store) -> Plan[Sequence[T_co]]:
         """Reads the rows of the next page. Each run gets a `state`, also if it has ended."""
+        if self._which.after is None:
+            self._which = yield from by_task_name(store, self._which, unannounced=True)
         page: Page = yield store.find(self._kind, self._which)
         self._which = replace(self._which, after=page.after)
         self.ended, self.searched_since = page.after is None, page.since
@@ -60,6 +66,20 @@ class Listing(Generic[T_co]):
     def whole(self, store: Store, row: Any) -> Plan[Any]:
         """Reads the large arguments of a row. Returns None if the row has left the list."""
         return (yield transaction(reads=True)(whole)(store, self._kind, row))
+
+
+def by_task_name(store: Store, which: S, *, unannounced: bool = False) -> Plan[S]:
+    """Returns the filter with the handler of a task in place of Celery's name. A handler's full name, APP.HANDLER, comes first.
+
+    unannounced: also if no worker has announced that handler. A change would rather report the name as it was given.
+    """
+    if which.handler is None or (handler := name_of(which.handler)) == which.handler:
+        return which
+    known = yield store.handlers()
+    if which.handler in known:
+        return which
+    of_app = split_handler(which.handler)[0] in {None, *(row.app for row in known.values())}
+    return replace(which, handler=handler) if handler in known or (unannounced and not of_app) else which
 
 
 class _Search:

@@ -14,6 +14,7 @@ from rota.sched.base.durations import rfc3339, utc
 from rota.sched.base.errors import NotFound, UsageError
 from rota.sched.base.ids import RunKey, check_target, split_run
 from rota.sched.base.shell import argument
+from rota.sched.client.lists import by_task_name
 from rota.sched.client.members import dead_below
 from rota.sched.client.show import named, naming
 from rota.sched.model import request as requests
@@ -104,7 +105,8 @@ def selecting(
         until, which = utc(until, "until"), {**which, "until": None}
     else:
         until = None
-    return dead_filter((yield from named_runs(store, names, until)), everything=everything, **which)
+    chosen = dead_filter((yield from named_runs(store, names, until)), everything=everything, **which)
+    return (yield from by_task_name(store, chosen))
 
 
 def _only_jobs(store: Store, names: Sequence[str | RunKey]) -> Plan[bool]:

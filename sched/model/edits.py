@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from rota.sched.base.arguments import check_count, check_flags, check_text
 from rota.sched.base.errors import Conflict, UsageError
 from rota.sched.base.ids import RunKey, check_name, new_job_id, short, split_run
-from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, for_record
+from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, LEFT_OUT, for_record
 from rota.sched.base.storable import loads
 from rota.sched.model import request as requests
+from rota.sched.model.celery_tasks import changed_names, has_task
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.policy import OWN, Policy, given
 from rota.sched.timing.policies import warn_about
@@ -370,11 +371,17 @@ def stale(job_id: str, version: int, expected: int, changes: Sequence[Mapping[st
 def change_text(change: Mapping[str, Any]) -> str:
     """Describes an entry of the record for people: who made the change, when, and why."""
     before, after = change.get("from") or {}, change.get("to") or {}
-    parts = [f"{name} from {_brief(before.get(name))} to {_brief(after.get(name))}" for name in sorted(after)]
+    parts = [_difference(name, before.get(name), after[name]) for name in sorted(after)]
     what = f", {', '.join(parts)}" if parts else ""
     run = f", run {change['run']}" if change.get("run") else ""
     why = f": {change['reason']}" if change.get("reason") else ""
     return f"{change['did']} by {change['by']} at {change['at']}{what}{run}{why}"
+
+
+def _difference(name: str, before: Any, after: Any) -> str:
+    if name == "args" and (has_task(before) or has_task(after)):  # the sender may have hidden their values
+        return "args" if LEFT_OUT in (before, after) else f"args {' and '.join(changed_names(before, after))}"
+    return f"{name} from {_brief(before)} to {_brief(after)}"
 
 
 def _brief(value: Any) -> str:

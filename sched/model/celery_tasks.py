@@ -1,0 +1,182 @@
+"""What screens show of a job that stores a task of Celery: its name, its id and its arguments. Pure.
+
+Each message of Celery describes its arguments in two texts, `argsrepr` and `kwargsrepr`. A sender hides arguments by giving texts of
+its own, and nothing in the message says that it has. So a screen shows the stored arguments only if the texts spell them out
+completely. Otherwise it shows the texts, as Flower does. Screens never show the envelope, which has the serialized body and the
+arguments of the next steps.
+
+An update or a redrive changes arguments, but not the texts. If a row has the record of that change, the rule judges the arguments
+from before it. A run has no record of its job's updates, so the texts always come with the words "sent as".
+
+Anyone can submit an argument with the envelope's name, so nothing here relies on its form.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from contextlib import suppress
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.model.inheritance import ENVELOPE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+_DEPTH = 2
+"""The levels of arguments in which another job can carry a task. A job for `on_dead` has it in `dead.args`."""
+_PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
+
+
+class Task(NamedTuple):
+    """Celery's name and id of a task. Either is empty if the job lacks it: a schedule, for example, has no id."""
+
+    name: str = ""
+    id: str = ""
+
+
+@lru_cache(maxsize=4096)
+def name_of(text: str) -> str:
+    """Rota's name for a task, a queue or a schedule: `shop-tasks-send` for `shop.tasks.send`."""
+    if _PLAIN_NAME.fullmatch(text):
+        return text.replace(".", "-")
+    # A command would take a leading dash for an option.
+    readable = re.sub(r"[^A-Za-z0-9_]+", "-", text)[-91:].strip("-") or "x"
+    return f"{readable}-{hashlib.sha256(text.encode(errors='replace')).hexdigest()[:8]}"
+
+
+def task_of(row: Mapping[str, Any]) -> Task:
+    """The task that a job or run stores, or that it reports on. Empty for other rows."""
+    headers = _headers(next(_tasks(row.get("args")), {}))
+    return Task(str(headers.get("task") or ""), str(headers.get("id") or ""))
+
+
+def handler_text(row: Mapping[str, Any]) -> str:
+    """The handler of a job or run, or Celery's name in its place. A job that reports on a task has both."""
+    handler, name = str(row["handler"]), task_of(row).name
+    if not name:
+        return handler
+    return name if name_of(name) == handler else f"{handler} ({name})"
+
+
+def shown_args(row: Mapping[str, Any]) -> Any:
+    """The arguments of a job or run for a screen: a JSON value, or a text that stands for hidden ones."""
+    return _shown(row["args"], list(_earlier(row)))
+
+
+def call_text(row: Mapping[str, Any]) -> str:
+    """The same on one line, with the beginning of each value: `customer=7, note='late'`, or `sent as (<secret>,) {}`."""
+    shown = shown_args(row)
+    if not isinstance(shown, dict):
+        return " ".join(str(shown).split())[:200]
+    return ", ".join(f"{name}={value!r:.40}" for name, value in shown.items())
+
+
+def is_editable(row: Mapping[str, Any]) -> bool:
+    """Whether a form may have the stored arguments of a job. It would reveal their envelope, too."""
+    args = row["args"]
+    if not has_task(args):
+        return True
+    envelope = args.get(ENVELOPE)
+    return isinstance(envelope, dict) and "embed" not in envelope and isinstance(shown_args(row), dict)
+
+
+def has_task(args: object) -> bool:
+    """Whether arguments are those of a task, or carry one."""
+    return any(_tasks(args))
+
+
+def changed_names(before: object, after: object) -> list[str]:
+    """The names of the arguments that differ."""
+    old, new = _object(before), _object(after)
+    return sorted(name for name in {*old, *new} if name not in old or name not in new or old[name] != new[name])
+
+
+def _tasks(value: object, depth: int = _DEPTH) -> Iterator[dict[str, Any]]:
+    """The arguments of each task in a value."""
+    if ENVELOPE in (members := _object(value)):
+        yield members
+    elif depth:
+        for each in members.values():
+            yield from _tasks(each, depth - 1)
+
+
+def _earlier(row: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """The arguments that a row had before each of its updates and redrives, the oldest first."""
+    updates = [_object(change).get("from") for change in _array(row.get("changes"))]
+    for record in (*updates, *_array(row.get("lineage"))):
+        yield _object(_object(record).get("args"))
+
+
+def _shown(value: Any, earlier: Sequence[dict[str, Any]] = (), depth: int = _DEPTH) -> Any:
+    if not isinstance(value, dict):
+        return value
+    if ENVELOPE not in value:
+        return {name: _shown(each, (), depth - 1) for name, each in value.items()} if depth else value
+    if not isinstance(envelope := value[ENVELOPE], dict):
+        return "serialized"
+    sent = next((each for each in earlier if each.get(ENVELOPE) == envelope), value)
+    if "body" not in envelope and (_is_spelled_out(sent) or _is_spelled_out(value)):
+        return {name: each for name, each in value.items() if name != ENVELOPE}
+    return _texts(value, changed_names(sent, value))
+
+
+def _texts(args: dict[str, Any], changed: Sequence[str]) -> str:
+    """The sender's texts, without one that describes a `changed` argument."""
+    headers, positional = _headers(args), _array(args[ENVELOPE].get("positional"))
+    stale = {"argsrepr" if name in positional else "kwargsrepr" for name in changed}
+    texts = [str(headers[name]) for name in ("argsrepr", "kwargsrepr") if headers.get(name) and name not in stale]
+    text = f"sent as {' '.join(texts)}" if texts else "hidden"
+    return f"{text}, changed since: {', '.join(changed)}" if changed else text
+
+
+def _headers(args: Mapping[str, Any]) -> dict[str, Any]:
+    envelope = _object(args.get(ENVELOPE))
+    if "around" in envelope:
+        with suppress(TypeError, ValueError, RecursionError):
+            # A lone surrogate could not be printed.
+            around = json.dumps(json.loads(envelope["around"]), ensure_ascii=False).encode(errors="replace")
+            envelope = _object(json.loads(around))
+    return _object(envelope.get("headers"))
+
+
+def _is_spelled_out(args: Mapping[str, Any]) -> bool:
+    """Whether the sender's texts reveal all of these arguments. A message without texts hides nothing."""
+    envelope, headers = args[ENVELOPE], _headers(args)
+    positional = list(map(str, _array(envelope.get("positional"))))
+    orders = {frozenset(keys): keys for keys in (list(map(str, _array(each))) for each in _array(envelope.get("orders")))}
+    parts = {
+        "argsrepr": [args.get(name) for name in positional],
+        "kwargsrepr": {name: each for name, each in args.items() if name != ENVELOPE and name not in positional},
+    }
+    with suppress(RecursionError):
+        return all(
+            headers.get(name) is None or _as_lists(str(headers[name])) == _as_lists(_repr(value, orders))
+            for name, value in parts.items()
+        )
+    return False
+
+
+def _repr(value: object, orders: Mapping[frozenset[str], list[str]]) -> str:
+    """A JSON value as Celery's `saferepr` writes it if it leaves nothing out."""
+    if isinstance(value, dict):
+        keys = orders.get(frozenset(value)) or sorted(value)
+        return "{" + ", ".join(f"{_repr(key, orders)}: {_repr(value[key], orders)}" for key in keys) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(_repr(each, orders) for each in value) + "]"
+    return "'" + value.replace("'", "\\'") + "'" if isinstance(value, str) else str(value)
+
+
+def _as_lists(text: str) -> str:
+    """JSON has turned the sender's tuples into lists."""
+    return text.replace(",)", ")").replace("(", "[").replace(")", "]")
+
+
+def _object(value: object) -> dict[str, Any]:
+    return value if isinstance(value, dict) else {}
+
+
+def _array(value: object) -> list[Any]:
+    return value if isinstance(value, list) else []
