@@ -129,7 +129,9 @@ def table(columns: Sequence[str], rows: Iterable[Sequence[object]], empty: str) 
         say(empty)
         return
     first, *others = (max(map(len, column)) for column in zip_longest(columns, *cells, fillvalue=""))
-    narrowest = [each if title == TASK_ID else min(each, NARROW) for title, each in zip(columns[1:], others, strict=True)]
+    narrowest = [
+        each if title == TASK_ID else min(each, NARROW) for title, each in zip(columns[1:], others, strict=True)
+    ]
     if first + sum(narrowest) + 2 * len(others) > width():
         for row in cells:
             _stacked(columns, row)
@@ -145,7 +147,9 @@ def table(columns: Sequence[str], rows: Iterable[Sequence[object]], empty: str) 
 def _stacked(columns: Sequence[str], row: Sequence[str]) -> None:
     """Prints a row as several lines: the first cell, and below it the others with their titles. Wraps only long cells."""
     others = [f"{title} {cell}" for title, cell in zip(columns[1:], row[1:], strict=False) if cell]
-    text = "   ".join(each.replace(" ", "\xa0") if len(each) < 2 * NARROW else each for each in others)
+    text = "   ".join(
+        each.replace(" ", "\xa0") if len(each) < 2 * NARROW or each.startswith(TASK_ID) else each for each in others
+    )
     lines = wrap(text, width(), initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False)
     say(*(line.replace("\xa0", " ") for line in [row[0], *lines]))
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.cli.render.output import duration
-from rota.sched.model.trends import failed_share
 from rota.sched.model.celery_tasks import name_of
+from rota.sched.model.trends import failed_share
 
 if TYPE_CHECKING:
     from rota.sched.model.trends import HandlerFigures, HandlerPeriod

@@ -146,7 +146,9 @@ def _is_spelled_out(args: Mapping[str, Any]) -> bool:
     """Whether the sender's texts reveal all of these arguments. A message without texts hides nothing."""
     envelope, headers = args[ENVELOPE], _headers(args)
     positional = list(map(str, _array(envelope.get("positional"))))
-    orders = {frozenset(keys): keys for keys in (list(map(str, _array(each))) for each in _array(envelope.get("orders")))}
+    orders = {
+        frozenset(keys): keys for keys in (list(map(str, _array(each))) for each in _array(envelope.get("orders")))
+    }
     parts = {
         "argsrepr": [args.get(name) for name in positional],
         "kwargsrepr": {name: each for name, each in args.items() if name != ENVELOPE and name not in positional},

@@ -53,6 +53,7 @@ def test_commands_and_top_name_tasks_and_hide_their_arguments(fleet, client):
             assert NAME in text
             assert task_id in text
             assert SECRET not in text
+        assert "Key used" not in explained
         assert f"args sent as {TEXT} {{}}" in shown
     rota("update", ID, "--arg", "card=new-secret")
     assert "changed since: card" in rota("show", ID)

@@ -94,7 +94,8 @@ def test_jobs_that_carry_a_task_hide_its_arguments_too():
 
 
 @pytest.mark.parametrize(
-    "record", [lambda old: {"changes": [{"from": None}, {"from": {"args": old}}]}, lambda old: {"lineage": [{"args": old}]}]
+    "record",
+    [lambda old: {"changes": [{"from": None}, {"from": {"args": old}}]}, lambda old: {"lineage": [{"args": old}]}],
 )
 def test_a_changed_argument_does_not_have_its_old_text(record):
     plain, hidden = stored("old"), stored(SECRET, kwargs={"to": "ann"}, argsrepr="(<old>,)")

@@ -21,6 +21,7 @@ from rota.sched.client.explain.reasons import trouble
 from rota.sched.client.explain.upcoming import blocked, not_due
 from rota.sched.client.plans import Plan, single
 from rota.sched.client.show import naming, showing
+from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.job import KEY_SECONDS
 from rota.sched.model.needs import is_waiting
@@ -100,6 +101,8 @@ def _key_used(view: JobView, target: str) -> Iterator[Reason]:
     span, named = id_range(target), view.job and view.job["name"] == target
     if named or key_or_run(target) or split_run(target)[1] or (span and span.low <= view.id <= span.high):
         return
+    if any(row and task_of(row).id == target for row in (view.job, *view.runs, *view.dead, *view.history)):
+        return  # Celery's transport stores a second task with a used id, too
     days = count_text(KEY_SECONDS // 86_400, "day")
     text = f"{target} is the key of job {short(view.id)}, or the name of an ended schedule. For {days}, a submit with a used key returns the first job and stores no other, unless it sets on_conflict."
     yield Reason("key_used", text)
