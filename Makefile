@@ -88,7 +88,7 @@ test-lowest: python ## run all tests with the lowest versions that pyproject.tom
 	@$(SERVICES) setup --lowest
 	@$(FOR_TESTS) -- .rota/lowest/bin/pytest $(PARALLEL) $(TESTS)
 
-test-oldest-celery: python ## run the tests of Celery's tasks with the minor release of Celery before the locked one
+test-oldest-celery: python ## run the tests of Celery's tasks with the oldest Celery that pyproject.toml allows
 	@$(SERVICES) setup --oldest-celery
 	@$(FOR_TESTS) -- .rota/oldest-celery/bin/pytest $(PARALLEL) tests/*/test_celery*.py tests/integration/test_django_project.py -k celery $(TESTS)
 

@@ -87,9 +87,9 @@ def ensure_lowest(root: Path) -> None:
 
 
 def ensure_oldest_celery(root: Path) -> None:
-    """Create `.rota/oldest-celery` with the locked versions, but the oldest minor release of Celery. Needs `.venv`. Raises `Missing`."""
+    """Create `.rota/oldest-celery` with the locked versions, but the oldest release of Celery. Needs `.venv`. Raises `Missing`."""
     locked = re.findall(r"^(?!celery=|kombu=)(\w.*?) \\$", (root / LOCK).read_text(encoding="utf-8"), re.MULTILINE)
-    oldest = [f"{each}.*" for each in lowest_versions(root) if _name(each) == "celery"]
+    oldest = [each for each in lowest_versions(root) if _name(each) == "celery"]
     _ensure_pinned(Path(root).absolute(), "oldest-celery", [*locked, *oldest])
 
 
