@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.client import lists, plans, trends
 from rota.sched.client.base import Base, listing, request
-from rota.sched.client.explain import explaining
 from rota.sched.client.members import Members
 from rota.sched.client.show import named, naming, showing
 from rota.sched.client.wait import waiting
@@ -229,4 +228,6 @@ class ReadMethods(Base):
         Raises:
             NotFound: the job does not exist. A full id always gets an explanation.
         """
+        from rota.sched.client.explain import explaining
+
         return (yield from explaining(self.store, named(target)))

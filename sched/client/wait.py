@@ -17,7 +17,6 @@ from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
 from rota.sched.client.alarm import Alarm, Nap
-from rota.sched.client.explain import explaining
 from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, is_spoiled, result_of
 from rota.sched.model.job import JobRef
@@ -143,6 +142,8 @@ def _result(row: Row) -> Any:
 
 def _late(store: Store, name: str, timeout: Duration | None, *, succeeded: bool) -> Plan[TimedOut]:
     """The error for a run that has no result in time. It says what the run waits for, if the store still answers."""
+    from rota.sched.client.explain import explaining  # noqa: PLC0415 - every client imports this module
+
     waited = duration_text(seconds(timeout or 0, "timeout"))
     if succeeded:
         return TimedOut(f"{name} has committed its transaction, but its handler has not returned after {waited}")

@@ -7,13 +7,8 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base.deprecation import warn_user
 from rota.sched.base.ids import RunKey
 from rota.sched.client import plans
-from rota.sched.client.apply import applying
-from rota.sched.client.backfill import backfilling
 from rota.sched.client.base import Base, request
-from rota.sched.client.cancel import cancelling
 from rota.sched.client.members import pausing
-from rota.sched.client.redrive import discarding, how_to_redrive, redriving, selecting, why_discarded
-from rota.sched.client.retry import retrying
 from rota.sched.client.show import named
 from rota.sched.handlers.signature import by_name
 from rota.sched.model import request as requests
@@ -153,6 +148,8 @@ class WriteMethods(Base):
             UsageError: the call selects nothing, has both a target and filters, or a filter is empty.
             NotFound: the job, queue or handler does not exist.
         """
+        from rota.sched.client.cancel import cancelling
+
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
         target = None if target is None else named(target)
@@ -272,6 +269,8 @@ class WriteMethods(Base):
             NotFound: the job or run does not exist.
             Refused: no such run waits for a retry. The message names the state and the command that helps.
         """
+        from rota.sched.client.retry import retrying
+
         return (yield from retrying(self.store, target if isinstance(target, RunKey) else named(target)))
 
     @request
@@ -307,6 +306,8 @@ class WriteMethods(Base):
             Refused: the job runs only once, or the range has unknown ticks. Then nothing has changed.
             UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
         """
+        from rota.sched.client.backfill import backfilling
+
         how = Backfill(named(target), start, end, self.name, unknown=unknown, dry=dry_run)
         return (yield from backfilling(self.store, how, per_second, progress))
 
@@ -343,6 +344,8 @@ class WriteMethods(Base):
         Raises:
             Conflict: the name of a schedule belongs to another app or to a submitted schedule. Then nothing has changed.
         """
+        from rota.sched.client.apply import applying
+
         return (yield from applying(self.store, app, self.name, prune=prune, dry_run=dry_run))
 
     @request
@@ -386,6 +389,8 @@ class WriteMethods(Base):
         Raises:
             UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
         """
+        from rota.sched.client.redrive import how_to_redrive, redriving, selecting
+
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg))
         if chosen is None:
@@ -409,6 +414,8 @@ class WriteMethods(Base):
 
         Selects the runs in the same way as `redrive`, and takes the same `dry_run` and `progress`.
         """
+        from rota.sched.client.redrive import discarding, selecting, why_discarded
+
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         why = why_discarded(self.name, reason)
         if chosen is None:

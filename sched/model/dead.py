@@ -56,8 +56,6 @@ EXACT = " [v2]"
 """Ends a cause that is also the `numbered` text of other runs, so that it does not select them. Neither has a digit of its own."""
 
 _TO_ZERO = str.maketrans("123456789", "000000000")
-_PHRASES = [(re.compile(pattern), replacement) for pattern, replacement in PHRASES]
-_VARIES = re.compile(VARIES)
 
 
 def cause_of(reason: str) -> str:
@@ -71,14 +69,14 @@ def cause_of(reason: str) -> str:
 @lru_cache(maxsize=10_000)
 def _cause(reason: str) -> str:
     text = one_line(reason)
-    for pattern, replacement in _PHRASES:
-        text = pattern.sub(replacement, text)
+    for pattern, replacement in PHRASES:  # not compiled at import, for which every sender would wait
+        text = re.sub(pattern, replacement, text)
     return " ".join(["#" if "0" in word else _word(word) for word in text.split()])[:KEPT].rstrip() or "#"
 
 
 @lru_cache(maxsize=10_000)
 def _word(word: str) -> str:
-    return "#" if _VARIES.search(f"{word} ") else word
+    return "#" if re.search(VARIES, f"{word} ") else word
 
 
 def numbered(reason: str) -> str:

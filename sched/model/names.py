@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from datetime import timedelta
-from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.errors import NotFound, Refused
@@ -109,6 +108,8 @@ def unknown(what: str, name: str, known: Sequence[str]) -> NotFound:
 
 def similar(name: str, known: Sequence[str]) -> str:
     """Lists the known names that are closest to `name`, or else the first ones."""
+    from difflib import get_close_matches  # noqa: PLC0415 - rarely needed
+
     near = get_close_matches(name, known, n=3) or known[:10]
     return ", ".join(near) + (" and more" if len(known) > len(near) else "")
 

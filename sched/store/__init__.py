@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from importlib import import_module
 from importlib.metadata import entry_points
 from typing import TYPE_CHECKING
 
@@ -17,8 +18,10 @@ ENTRY_POINTS = "rota.stores"
 """The entry point group of stores. An entry point is named after the URL's scheme, and takes the URL."""
 _NEAR = {"postg": "postgresql", "pgsql": "postgresql", "mysql": "mysql", "mariadb": "mariadb", "sqlite": "sqlite"}
 """Parts of other programs' schemes, such as `jdbc:postgresql` and `mysql2`, each with Rota's scheme."""
+_POSTGRES = dict.fromkeys(("postgresql", "postgres"), "rota.sched.store.postgres.store")
+"""These schemes need no search for an entry point, which reads a file of every installed package."""
 _COMING = {
-    **dict.fromkeys(("postgresql", "postgres"), "rota.sched.store.postgres.store"),
+    **_POSTGRES,
     **dict.fromkeys(("mysql", "mariadb"), "pymysql aiomysql"),
     "sqlite": "aiosqlite",
 }
@@ -33,7 +36,9 @@ def open_store(url: str) -> Store:
         )
     scheme = url.partition("://")[0].partition("+")[0] if "://" in url else ""
     try:
-        kind = find_plugin(ENTRY_POINTS, scheme)
+        kind = (
+            import_module(_POSTGRES[scheme]).PostgresStore if scheme in _POSTGRES else find_plugin(ENTRY_POINTS, scheme)
+        )
     finally:  # a missing part may be why the import has failed
         private_parts.check(*_COMING.get(scheme, "").split())
     if kind is not None:

@@ -6,18 +6,13 @@ Inside a transaction block, Postgres lets no function or procedure commit. So on
 from __future__ import annotations
 
 import re
+from functools import cache
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _NAME = r"[A-Za-z_\x80-\U0010ffff][\w\x80-\U0010ffff]*"
-_TOKEN = re.compile(
-    rf"""(?P<comment>--[^\n\r]*) | (?P<block>/\*)
-    | [eE]'(?:[^'\\]|\\.|'')*+' | '[^']*' | "[^"]*" | (?P<tag>\$(?:{_NAME})?\$).*?(?P=tag)
-    | (?P<word>{_NAME}[\w$]*) | (?P<end>;)""",
-    re.VERBOSE | re.DOTALL,
-)
 _NESTING = re.compile(r"/\*|\*/")
 _ENDING = re.compile(r"(commit|end|abort|prepare transaction|rollback(?!( work| transaction)? to\b))\b")
 
@@ -41,10 +36,21 @@ def ending(text: str) -> str | None:
     return None
 
 
+@cache
+def _token() -> re.Pattern[str]:
+    """Compiled on first use: its wide ranges of characters take 15 ms, and a sender never needs it."""
+    return re.compile(
+        rf"""(?P<comment>--[^\n\r]*) | (?P<block>/\*)
+        | [eE]'(?:[^'\\]|\\.|'')*+' | '[^']*' | "[^"]*" | (?P<tag>\$(?:{_NAME})?\$).*?(?P=tag)
+        | (?P<word>{_NAME}[\w$]*) | (?P<end>;)""",
+        re.VERBOSE | re.DOTALL,
+    )
+
+
 def _statements(text: str, *, whole: bool) -> Iterator[list[str]]:
     """The words of each statement, without comments, strings and quoted names. Unless `whole`, only the first three."""
     at, words = 0, list[str]()
-    while (whole or len(words) < 3) and (token := _TOKEN.search(text, at)):
+    while (whole or len(words) < 3) and (token := _token().search(text, at)):
         at = token.end()
         if token["word"]:
             words.append(token["word"].lower())
