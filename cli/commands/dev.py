@@ -38,7 +38,7 @@ from rota.sched.client import default
 from rota.sched.client.client import AsyncClient
 from rota.sched.member.lifecycle import end_at_once, stop_on_signals
 from rota.sched.member.settings import Settings
-from rota.sched.model.inheritance import ENVELOPE
+from rota.sched.model.celery_tasks import call_text, handler_text
 from rota.sched.store import open_store
 from rota.sched.store.protocol import Store
 from rota.sched.store.views import Filter
@@ -337,10 +337,9 @@ def _line(row: Row) -> str:
     error = (row["errors"] or [{"interruption": True}])[-1]
     waits = "waits" if error.get("interruption") else "failed, and will be retried"
     outcome = row.get("outcome") or ("dead" if "died_at" in row else waits)
-    args = ", ".join(f"{name}={value!r:.40}" for name, value in row["args"].items() if name != ENVELOPE)
     why = row.get("reason") or (f"{error.get('type')}: {error.get('message')}" if outcome.startswith("failed") else "")
     why = str(why).partition("\n")[0]
-    return f"{_time(row)[11:19]}  {row['handler']}({args})  {outcome}{f': {why}' if why else ''}"
+    return f"{_time(row)[11:19]}  {handler_text(row)}({call_text(row)})  {outcome}{f': {why}' if why else ''}"
 
 
 def _in_app(error: BaseException) -> BaseException:

@@ -241,6 +241,6 @@ def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch
         project.fleet.until("the start", lambda: "Ctrl+C stops it" in project.fleet.log_of(dev))
         assert isinstance(project.ended(shop.pid.delay()), int)
         assert len(project.celery.control.ping(timeout=BOUND, limit=1)) == 1
-        project.fleet.until("its line", lambda: "shop-pid()  succeeded" in project.fleet.log_of(dev))
+        project.fleet.until("its line", lambda: "shop.pid()  succeeded" in project.fleet.log_of(dev))
         dev.send_signal(signal.SIGINT)
         assert dev.wait(BOUND) == 0

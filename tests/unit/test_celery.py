@@ -18,6 +18,7 @@ from kombu.exceptions import EncodeError, OperationalError
 from rota import Call, Each, Limit, Unreachable, UsageError
 from rota.contrib.celery import adopt, groups, messages
 from rota.sched.client import plans
+from rota.sched.model.celery_tasks import name_of
 from rota.testing import Sandbox
 from sqlalchemy import text
 
@@ -398,7 +399,7 @@ def test_own_options_of_any_type_reach_the_task_and_its_retry(celery, start):
 
 @pytest.mark.parametrize("name", ["a" * 101, "zażółć", "a b", "a:b"])
 def test_an_odd_name_becomes_a_valid_one_of_its_own(name):
-    assert rota.App(messages.name_of(name)).name != messages.name_of(name + "!")
+    assert rota.App(name_of(name)).name != name_of(name + "!")
 
 
 # Retries and failures

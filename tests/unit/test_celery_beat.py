@@ -22,7 +22,7 @@ from rota.cli import common
 from rota.cli.main import app as cli
 from rota.contrib.celery import adopt, beat, periodic_tasks
 from rota.contrib.celery.adoption import app_name, app_of
-from rota.contrib.celery.messages import name_of
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.timing.ticks import next_tick, ticks_after
 from rota.testing import Sandbox
 from typer.testing import CliRunner

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from kombu import serialization
 from rota.contrib.celery import messages
-from rota.sched.model.celery_tasks import Task, call_text, handler_text, is_editable, name_of, shown_args, task_of
+from rota.sched.model.celery_tasks import Task, call_text, handler_text, is_editable, shown_args, task_of
 from rota.sched.model.edits import change_text
 
 NAME, ID, SECRET = "shop.tasks.send", "5b1f0c1e-7d55-4c0b-9d7e-2f6a3c9e8b41", "4242-secret"
@@ -35,11 +35,6 @@ def test_a_task_has_the_name_and_the_id_of_celery(serializer):
     assert task_of(job) == Task(NAME, ID)
     assert handler_text(job) == NAME
     assert handler_text(job | {"handler": "other"}) == f"other ({NAME})"
-
-
-@pytest.mark.parametrize("name", [NAME, "send", "my task", "é" * 200])
-def test_a_name_leads_to_the_handler_that_the_transport_has_chosen(name):
-    assert name_of(name) == messages.name_of(name)
 
 
 def test_other_jobs_stay_as_they_are():

@@ -14,7 +14,6 @@ from celery.app.task import Context as Request
 from celery.app.trace import setup_worker_optimizations
 from celery.utils.time import rate
 from rota.contrib.celery import beat, commits, delivery, ends, messages, running
-from rota.contrib.celery.messages import name_of
 from rota.contrib.celery.sending import REVOKED
 from rota.contrib.celery.transport import is_broadcast, routes_of
 from rota.sched.apps.app import App
@@ -23,6 +22,7 @@ from rota.sched.base.errors import UsageError
 from rota.sched.client import default
 from rota.sched.handlers.context import Context  # noqa: TC002 - Rota reads the annotations of handlers
 from rota.sched.handlers.exceptions import RetryAfter
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.limits import Limit
 from rota.sched.model.on_dead import DeadRun  # noqa: TC002 - as above

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 from celery import Task, signals
 from rota.contrib.celery import beat
 from rota.contrib.celery.adoption import app_of, load, queue_names
-from rota.contrib.celery.messages import name_of
 from rota.contrib.celery.transport import TRANSPORT, Transport, is_broadcast
 from rota.sched.apps.app import App
 from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.store.views import Check
 
 if TYPE_CHECKING:

@@ -13,6 +13,7 @@ from kombu import serialization
 from rota.contrib.celery import commits, messages, sending
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import NoRetry
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.workers.attempts.attempt import NOT_REPEATED
 
@@ -68,8 +69,8 @@ def fields_of(task: Any, message: Message, run: str, queue: str) -> tuple[dict[s
         shown = {"argsrepr": saferepr(tuple(message.args)), "kwargsrepr": saferepr(message.kwargs)}
         headers, properties = {**usual[0], **shown, **headers, "id": task_id}, usual[1] | properties
     route = {"exchange": properties.pop("exchange", ""), "routing_key": properties.pop("routing_key", None)}
-    if not route["exchange"] and messages.name_of(route["routing_key"] or "-") != queue:  # an operator has moved it
-        route["routing_key"] = next((name for name in task.app.amqp.queues if messages.name_of(name) == queue), queue)
+    if not route["exchange"] and name_of(route["routing_key"] or "-") != queue:  # an operator has moved it
+        route["routing_key"] = next((name for name in task.app.amqp.queues if name_of(name) == queue), queue)
     return headers | {"task": task.name}, properties, route
 
 

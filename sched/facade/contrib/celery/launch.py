@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any
 from celery import platforms, signals
 from rota.contrib.celery.adoption import queue_names
 from rota.contrib.celery.intake import Launch
-from rota.contrib.celery.messages import name_of
 from rota.contrib.celery.transport import TRANSPORT
 from rota.sched.apps.several_apps import queues_of
 from rota.sched.base.weights import parse_queues
 from rota.sched.client import default
 from rota.sched.member.lifecycle import end_after
+from rota.sched.model.celery_tasks import name_of
 
 if TYPE_CHECKING:
     from rota.sched.apps.app import App

@@ -19,9 +19,7 @@ import base64
 import hashlib
 import json
 import math
-import re
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from celery.app.task import Context
@@ -46,19 +44,7 @@ OF_THE_WIRE = {"sent", "by", "exchange", "routing_key", "reply_to", "correlation
 """The properties that differ between two messages for the same work. `sent` names a publish, and `by` its place in a task's run."""
 _SCALARS = frozenset({str, int, bool, type(None)})
 _EMBEDDED = ("callbacks", "errbacks", "chain", "chord")
-_PLAIN_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 _canonical = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode
-
-
-@lru_cache(maxsize=4096)
-def name_of(text: str) -> str:
-    """Rota's name for a task, a queue or a schedule: `shop-tasks-send` for `shop.tasks.send`."""
-    if _PLAIN_NAME.fullmatch(text):
-        return text.replace(".", "-")
-    readable = (
-        re.sub(r"[^A-Za-z0-9_]+", "-", text)[-91:].strip("-") or "x"
-    )  # a command would take a leading dash for an option
-    return f"{readable}-{hashlib.sha256(text.encode(errors='replace')).hexdigest()[:8]}"
 
 
 @dataclass

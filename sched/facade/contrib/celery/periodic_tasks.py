@@ -10,8 +10,8 @@ from kombu.utils import json as kombu_json
 from rota.contrib.celery import beat
 from rota.contrib.celery.adoption import load
 from rota.contrib.celery.checkup import django_has
-from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import UsageError
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.timing.schedule import Schedule, every
 from rota.sched.timing.ticks import next_tick
 

@@ -136,6 +136,8 @@ class Taken:
 
     def _finish(self, end: End | None, error: BaseException) -> None:
         attempt, request = self.ticket.attempt, self.request
+        if end is not None and end.kind == "retry" and request and request.id in state.revoked:
+            request.revoked()  # Celery would say so only when the retry is due
         if end is not None and (end.kind == "completed" or not (self.requeued or self._revoked)):
             self.end(end)
         elif self._revoked:

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Any
 
 from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages
-from rota.contrib.celery.messages import name_of
 from rota.sched.base.errors import Conflict, NotFound, UsageError
 from rota.sched.client import default
 from rota.sched.handlers.context import current_run
+from rota.sched.model.celery_tasks import name_of
 from rota.sched.model.inheritance import ENVELOPE
 from rota.sched.model.job import Call
 from rota.sched.model.submission import Submission

@@ -22,10 +22,11 @@ from celery import signals
 from kombu import Message, serialization
 from kombu.transport import base, virtual
 from rota.contrib.celery import groups, mailboxes, sending
-from rota.contrib.celery.messages import in_protocol_2, name_of
+from rota.contrib.celery.messages import in_protocol_2
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.version import __version__
+from rota.sched.model.celery_tasks import name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
