@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base import private_parts
 from rota.sched.base.errors import UsageError
 from rota.sched.base.extras import find_plugin
+from rota.sched.base.garbage import uncollected
 from rota.sched.base.urls import shown
 
 if TYPE_CHECKING:
@@ -36,9 +37,9 @@ def open_store(url: str) -> Store:
         )
     scheme = url.partition("://")[0].partition("+")[0] if "://" in url else ""
     try:
-        kind = (
-            import_module(_POSTGRES[scheme]).PostgresStore if scheme in _POSTGRES else find_plugin(ENTRY_POINTS, scheme)
-        )
+        with uncollected():
+            postgres = scheme in _POSTGRES
+            kind = import_module(_POSTGRES[scheme]).PostgresStore if postgres else find_plugin(ENTRY_POINTS, scheme)
     finally:  # a missing part may be why the import has failed
         private_parts.check(*_COMING.get(scheme, "").split())
     if kind is not None:

@@ -14,11 +14,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import extras
+from rota.sched.base.garbage import uncollected
 
 if not extras.installed("celery"):
     raise extras.missing("running Celery's tasks", "celery")
 
-from rota.contrib.celery.transport import Transport
+with uncollected():
+    from rota.contrib.celery.transport import Transport
 
 if TYPE_CHECKING:
     from rota.sched.apps.app import App
