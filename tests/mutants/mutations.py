@@ -1049,7 +1049,7 @@ MUTATIONS = (
     Mutation(
         "group-without-answer-is-not-repeated",
         12,
-        (Edit(WRITE_LANES, "(failure.away or (failure.contended and not stopped)) and", "failure.contended and"),),
+        (Edit(GROUP, "(self.contended or self.away) and", "self.contended and"),),
         (LOST_GROUP,),
     ),
     Mutation(
@@ -1150,7 +1150,7 @@ MUTATIONS = (
     Mutation(
         "given-up-attempt-submits",
         0,
-        (Edit(CONTEXT, "self._fenced(txn) if own else txn", "txn"),),
+        (Edit(CONTEXT, "self._request(self._fenced(txn), ", "self._request(txn, "),),
         ("tests/store/test_handover.py::test_an_attempt_that_was_given_up_submits_nothing[False-postgres]",),
     ),
     Mutation(

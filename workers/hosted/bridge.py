@@ -12,7 +12,6 @@ import asyncio
 import gc
 import itertools
 import logging
-import os
 import signal
 import socket
 import time
@@ -29,7 +28,7 @@ from rota.sched.client import default
 from rota.sched.handlers.handler import Handler
 from rota.sched.member.lifecycle import STOP_SIGNALS, end_after, end_at_once, hide_environment, tolerant
 from rota.sched.store.transaction import transaction
-from rota.workers.hosted.line import Order, decode, encode
+from rota.workers.hosted.line import Order, close_in_forks, decode, encode
 from rota.workers.running.isolated import Isolated
 from rota.workers.runtime import event_loop
 from rota.workers.service import Worker
@@ -62,7 +61,7 @@ def live(descriptor: int) -> int:
     hide_environment()
     line, received = socket.socket(fileno=descriptor), bytearray()
     line.set_inheritable(False)
-    os.register_at_fork(after_in_child=lambda: line.fileno() < 0 or os.close(line.detach()))
+    close_in_forks(line)
     while not (first := decode(received)):
         if not (more := line.recv(_CHUNK)):
             return 0

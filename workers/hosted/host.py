@@ -14,7 +14,6 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
-from weakref import WeakSet
 
 from rota.sched.apps.several_apps import rows_of
 from rota.sched.base.chance import CHANCE
@@ -27,7 +26,7 @@ from rota.sched.store.shared_links import PerProcess
 from rota.workers.attempts.attempt import Attempt, DeliveredRun
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import MOST_TRANSACTIONS, Pools
-from rota.workers.hosted.line import Described, decode, encode
+from rota.workers.hosted.line import Described, close_in_forks, decode, encode
 from rota.workers.running.context import RunContext
 
 if TYPE_CHECKING:
@@ -45,17 +44,6 @@ log = logging.getLogger(__name__)
 
 TEND_SECONDS = 5.0
 """The time after which a process of the host stores the progress of its runs, and looks for idle connections."""
-_sockets: WeakSet[socket.socket] = WeakSet()
-
-
-def _close_in_fork() -> None:
-    """A bridge notices the end of its host only if no fork keeps the socket open."""
-    for each in [each for each in _sockets if each.fileno() >= 0]:
-        os.close(each.detach())
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_close_in_fork)
 
 
 class Start(NamedTuple):
@@ -82,7 +70,7 @@ def describe(app: App) -> list[Described]:
 
 def _portable(limit: Limit | None) -> Limit | None:
     """A bridge cannot import the errors of a breaker, and does not need them."""
-    return replace(limit, breaker=replace(limit.breaker, on=Exception)) if limit and limit.breaker else limit
+    return replace(limit, breaker=replace(limit.breaker, on=(Exception,))) if limit and limit.breaker else limit
 
 
 class BridgeProcess:
@@ -91,7 +79,7 @@ class BridgeProcess:
     def __init__(self, spec: Spec) -> None:
         self.socket, theirs = socket.socketpair()
         self.socket.settimeout(None)
-        _sockets.add(self.socket)
+        close_in_forks(self.socket)
         with theirs:
             self.process = subprocess.Popen(  # noqa: S603 - Rota's own module
                 [sys.executable, "-P", "-m", "rota.workers.hosted", str(theirs.fileno())],

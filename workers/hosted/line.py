@@ -20,11 +20,13 @@ From the host:
 
 from __future__ import annotations
 
+import os
 import pickle
 import struct
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
+    import socket
     from collections.abc import Callable, Sequence
 
     from rota.sched.member.settings import Settings
@@ -69,6 +71,16 @@ class Order(NamedTuple):
     run: Begun
     started: bool
     unknown_after: float
+
+
+def close_in_forks(end: socket.socket) -> None:
+    """Each side notices the death of the other only if no fork keeps the socket open."""
+
+    def close() -> None:
+        if end.fileno() >= 0:
+            os.close(end.detach())
+
+    os.register_at_fork(after_in_child=close)
 
 
 def encode(*message: object) -> bytes:

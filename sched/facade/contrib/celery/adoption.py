@@ -184,9 +184,8 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
         except Exception:  # noqa: BLE001 - the task could not read it either
             if not messages.checksum(dead.args).items() <= ctx.meta.items():
                 return
-            message = messages.Message(
-                [], {}, {}, *(messages.headers_of(dead.args, p) for p in ("headers", "properties"))
-            )
+            message = messages.Message([], {}, {}, messages.headers_of(dead.args))
+            message.properties = messages.headers_of(dead.args, "properties")
         headers, _, route = (
             delivery.fields_of(task, message, dead.run, dead.queue) if task else (message.headers, {}, {})
         )

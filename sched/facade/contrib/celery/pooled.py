@@ -6,7 +6,7 @@ import signal
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from billiard.einfo import ExceptionInfo
@@ -87,14 +87,17 @@ class Taken:
         """Calls the pool's `apply_async` for a function of Celery and its arguments."""
         self.pool, self._callbacks = pool, options
         if self.request is not None:  # Celery's loop would pass a reject on too late
-            reject = self.request.on_reject
-            self.request.on_reject = lambda *args: (setattr(self, "requeued", args[2]), reject(*args))
+            self.request.on_reject = partial(self._rejected, self.request.on_reject)
         own = {"accept_callback": self._accepted, "callback": self._returned, "error_callback": self._failed}
         return apply(_in_pool, (self.ticket, *words), **options | own | {"timeout_callback": self._timed_out})
 
     def _tell_celery(self, name: str, *args: Any) -> None:
         if self.request is not None:
             state.task_ready(self.request) if self.silent else self._callbacks[name](*args)
+
+    def _rejected(self, reject: Callable[..., None], *args: Any) -> None:
+        self.requeued = args[2]
+        reject(*args)
 
     def _accepted(self, pid: int, when: float) -> None:
         self.pid = pid
