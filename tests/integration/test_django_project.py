@@ -319,6 +319,13 @@ def test_celery_sends_with_the_transaction_that_is_open_and_else_needs_no_connec
     assert sorted(json.loads(args)["text"] for args in jobs) == ["kept"] * 6 + ["view kept"] * 4
 
 
+def test_a_command_of_celery_finds_the_store_without_the_setup_of_django(empty):
+    empty.manage("migrate")
+    code = "from django_till.celery import app; app.config_from_object('django.conf:settings'); print(app.control.ping(None, 0.01))"
+    done = forks.run([forks.PYTHON, "-c", code], empty.env)
+    assert done.stdout == "[]\n", done.stderr
+
+
 def test_rota_dev_with_a_celery_app_opens_no_store_beside_that_of_django(store_url, tmp_path):
     done = forks.run([forks.ROTA, "dev", "django_till.celery:app"], Till(tmp_path, store_url).env, cwd=tmp_path)
     assert done.returncode == 2

@@ -504,6 +504,17 @@ def test_ignore_and_reject(celery, start, heard):
     assert [type(rejected.result), *(type(call["exception"]) for call in failures)] == [Reject, Reject]
 
 
+def test_an_expected_error_fails_the_task_once_and_leaves_no_dead_run(celery, start):
+    @celery.task(shared=False, throws=(KeyError,))
+    def reserve():
+        raise KeyError("sold out")
+
+    box = start()
+    box.client.apply(adopt(celery))
+    result = reserve.apply_async(link_error=celery.note.si("errback"))
+    assert (outcomes(box.advance("5m")), result.state, noted(celery)) == (["cancelled"], "FAILURE", ["errback"])
+
+
 @pytest.mark.parametrize("kind", ["group", "frozen"])
 def test_an_odd_exception_is_reported_once(celery, start, kind):
     @dataclass(frozen=True)
@@ -554,6 +565,9 @@ def test_expiry_revoke_and_cancel_reach_the_backend_and_the_signal(celery, start
     assert [each.state for each in (expired, waiting, cancelled, early, done)] == ["REVOKED"] * 4 + ["SUCCESS"]
     told = sorted((call["request"].id, call["expired"]) for call in revoked)
     assert told == sorted((each.id, each is expired) for each in (expired, waiting, cancelled, early))
+    assert {
+        (call["request"].delivery_info["routing_key"], call["request"].properties["delivery_mode"]) for call in revoked
+    } == {("celery", 2)}
     assert len(celery.calls) == 1
     with pytest.raises(TaskRevokedError):
         waiting.get()

@@ -10,7 +10,6 @@ from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from celery.app.task import Context as Request
 from celery.app.trace import setup_worker_optimizations
 from celery.utils.time import rate
 from rota.contrib.celery import beat, commits, delivery, ends, messages, running
@@ -167,10 +166,6 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
     """Adds the handlers that tell Celery of the ends that it has not seen. They run in its pool, because they call the project's hooks."""
     how: Any = {"queue": name_of(celery.conf.task_default_queue), "retry": _REPORTS}
 
-    def request_of(message: messages.Message, headers: dict[str, Any]) -> Request:
-        answer = {name: message.properties.get(name) for name in ("reply_to", "correlation_id")}
-        return Request({**headers, **message.embed, **answer, "args": message.args, "kwargs": message.kwargs})
-
     @app.on_dead
     @app.handler(name="celery-failed", **how)
     def failed(ctx: Context, dead: DeadRun) -> None:
@@ -186,15 +181,12 @@ def _add_reports(app: App, celery: Any) -> None:  # noqa: C901 - four handlers
                 return
             message = messages.Message([], {}, {}, messages.headers_of(dead.args))
             message.properties = messages.headers_of(dead.args, "properties")
-        headers, _, route = (
-            delivery.fields_of(task, message, dead.run, dead.queue) if task else (message.headers, {}, {})
-        )
-        ends.failed(celery, task, request_of(message, headers | {"delivery_info": route}), dead)
+        ends.failed(celery, task, delivery.request_of(celery, task, message, dead.run, dead.queue), dead)
 
     @app.handler(name=REVOKED, **how)
     def revoked(ctx: Context, arguments: dict[str, Any], reason: str) -> None:
         message = messages.unpack(arguments, ctx.meta, celery.conf.accept_content)
-        ends.revoked(celery, request_of(message, message.headers), reason)
+        ends.revoked(celery, delivery.request_of(celery, None, message), reason)
 
     @app.handler(name=commits.SUCCEEDED, **how)
     def succeeded(ctx: Context, task: str, sealed: dict[str, Any]) -> None:

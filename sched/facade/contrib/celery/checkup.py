@@ -25,6 +25,7 @@ UNREADABLE = (
     "use the serializer json without compression",
 )
 SHARED_RATE = ("it holds for all workers together, not for each", "multiply it by their number")
+_NO_URL = 'set it to "rota://" together with the transport'
 _KEEP_BEAT = "keep `celery beat`, and start workers with `celery worker`"
 
 
@@ -56,7 +57,9 @@ def _settings(celery: Any) -> Iterator[Check]:
     if conf.broker_transport not in {TRANSPORT, TRANSPORT.replace(":", "."), Transport}:
         yield _warn("broker_transport", "tasks still go to Celery's broker", f'to move, set it to "{TRANSPORT}"')
     if "+" in str(conf.broker_url).partition("://")[0]:
-        yield Check("broker_url", "failed", "kombu takes the transport from a scheme with a +", "remove broker_url")
+        yield Check("broker_url", "failed", "kombu takes the transport from a scheme with a +", _NO_URL)
+    elif str(conf.broker_url).startswith(("redis", "sentinel")):
+        yield _warn("broker_url", "code that looks at it may call Redis through Celery's broker", _NO_URL)
     if others := sorted((conf.broker_transport_options or {}).keys() - {"apply_schedules"}):
         yield _warn("broker_transport_options", f"Rota ignores {', '.join(others)}", "remove them after the move")
     if not {"json", "application/json"} & set(conf.accept_content):

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 from uuid import NAMESPACE_URL, uuid5
 
 import kombu
+from celery.app.task import Context as Request
+from celery.utils.nodenames import default_nodename
 from celery.utils.saferepr import saferepr
 from celery.worker import state
 from kombu import serialization
@@ -35,7 +37,8 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
         raise NoRetry(f"its worker was lost, {NOT_REPEATED}")
     message = messages.unpack(arguments, attempt.policy.meta or {}, conf.accept_content)
     _check_key(task, attempt, arguments, message)
-    headers, properties, route = fields_of(task, message, str(run.key), attempt.delivered.queue)
+    headers, properties, route = fields_of(task.app, message, str(run.key), attempt.delivered.queue)
+    headers["task"] = task.name
     headers["retries"] += run.attempt - 1
     if attempt.policy.timeout is not None:  # an operator may have changed it
         headers["timelimit"] = [attempt.policy.timeout, (headers["timelimit"] or [None, None])[1]]
@@ -61,7 +64,17 @@ def message_of(task: Any, attempt: Attempt, *, started: bool, **around: Any) -> 
     )
 
 
-def fields_of(task: Any, message: Message, run: str, queue: str) -> tuple[dict[str, Any], ...]:
+def request_of(celery: Any, task: Any, message: Message, run: str = "", queue: str = "") -> Request:
+    """The request of a task that no worker has, with all the fields on which result backends and hooks rely."""
+    headers, properties, route = fields_of(celery, message, run, queue)
+    answer = {name: properties.get(name) for name in ("reply_to", "correlation_id")}
+    route |= {"priority": properties.get("priority"), "redelivered": False}
+    fields = {"properties": properties, "delivery_info": route, "hostname": default_nodename(None), **answer}
+    named = {"task": task.name} if task else {}
+    return Request({**headers, **message.embed, **fields, **named, "args": message.args, "kwargs": message.kwargs})
+
+
+def fields_of(celery: Any, message: Message, run: str, queue: str) -> tuple[dict[str, Any], ...]:
     """The headers, the properties and the route. A job that Celery has not sent, such as a tick, gets an id that follows from its run."""
     headers, properties = {**dict.fromkeys(messages.OPTIONAL), **message.headers}, dict(message.properties)
     if "id" not in headers:
@@ -69,9 +82,9 @@ def fields_of(task: Any, message: Message, run: str, queue: str) -> tuple[dict[s
         shown = {"argsrepr": saferepr(tuple(message.args)), "kwargsrepr": saferepr(message.kwargs)}
         headers, properties = {**usual[0], **shown, **headers, "id": task_id}, usual[1] | properties
     route = {"exchange": properties.pop("exchange", ""), "routing_key": properties.pop("routing_key", None)}
-    if not route["exchange"] and name_of(route["routing_key"] or "-") != queue:  # an operator has moved it
-        route["routing_key"] = next((name for name in task.app.amqp.queues if name_of(name) == queue), queue)
-    return headers | {"task": task.name}, properties, route
+    if queue and not route["exchange"] and name_of(route["routing_key"] or "-") != queue:  # an operator has moved it
+        route["routing_key"] = next((name for name in celery.amqp.queues if name_of(name) == queue), queue)
+    return headers, properties, route
 
 
 def _adjust_times(headers: dict[str, Any], message: Message, attempt: Attempt) -> None:

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 REPORTED = "Celery has reported this failure."
 """The line at the end of a traceback whose error Celery has handled."""
 DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
-_KNOWN = (DISCARDED, "the task has expired")
+EXPECTED = "the task has raised the expected error"
+_KNOWN = (DISCARDED, EXPECTED, "the task has expired")
+"""The beginnings of the reasons of those cancelled runs whose end Celery has reported."""
 OVERLAP = timedelta(minutes=1)
 """A look for cancels goes back this far before the last one, because a cancel may commit late."""
 
@@ -100,7 +102,9 @@ def find_cancels(ctx: Context, handlers: set[str], queues: set[str]) -> int:
     for state in ("cancelled", "expired"):
         for row in client.runs(state=state, since=since):
             ours = row["handler"] in handlers or row["queue"] in queues
-            known = row["reason"] in _KNOWN or any(each.get("message") == DISCARDED for each in row["errors"] or ())
+            known = str(row["reason"]).startswith(_KNOWN) or any(
+                each.get("message") == DISCARDED for each in row["errors"] or ()
+            )
             if ours and not known and isinstance(row["args"], dict):
                 sending.report_cancelled(row["job_id"], row, "expired" if state == "expired" else "revoked")
                 found += 1

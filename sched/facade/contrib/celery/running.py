@@ -126,6 +126,8 @@ def _end(task: Any, sender: Sender, arguments: Mapping[str, Any], outcome: Seque
     if again is not None:
         raise _again(task, again) from getattr(error, "exc", None)
     if error is not None and not isinstance(error, Ignore | Retry):
+        if sender.heard and isinstance(error, task.throws):
+            raise Cancel(f"{ends.EXPECTED} {type(error).__name__}: {error}") from error
         final = (
             NoRetry(f"the task failed with {type(error).__name__}: {error}") if isinstance(error, _SIGNALS) else error
         )

@@ -26,6 +26,7 @@ from rota.contrib.celery.messages import in_protocol_2
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.version import __version__
+from rota.sched.client import default
 from rota.sched.model.celery_tasks import name_of
 
 if TYPE_CHECKING:
@@ -72,7 +73,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
 
     @property
     def client(self) -> NoReturn:
-        raise _NoRedis("this code calls Redis through Celery's broker, which is Rota now: give it a client of its own")
+        remedy = 'set broker_url to "rota://" if the code looks at that, or else give it a client of Redis'
+        raise _NoRedis(f"this code calls Redis through Celery's broker, which is Rota now: {remedy}")
 
     # Sending.
 
@@ -237,6 +239,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         self.boxes = mailboxes.Mailboxes()
         self._look_at = self._away_until = 0.0
         self._warned = False
+        _use_django_store()
 
     def establish_connection(self) -> Any:
         """After a failure, it asks the store. kombu waits for the intervals of a `retry_policy` only while it cannot connect."""
@@ -287,6 +290,15 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
     def driver_version(self) -> str:
         return __version__
+
+
+def _use_django_store() -> None:
+    """Commands such as `celery status` read Django's settings, but do not set up its apps."""
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    installed = settings is not None and settings.configured and "rota.contrib.django" in settings.INSTALLED_APPS
+    if installed and not import_module("django.apps").apps.ready:
+        config = import_module("rota.contrib.django.config")
+        default.use_store(config.store_url(config.store_alias()))
 
 
 def routes_of(celery: Any) -> Any:
