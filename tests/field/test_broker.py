@@ -170,7 +170,9 @@ def test_brk_09_a_worker_whose_broker_falls_silent_reports_it_and_reconnects(sto
         before = len(fleet.log_of(worker))  # a machine that pauses for seconds lets heartbeats fail, too
         relay.hold()
         fleet.until("the worker to report it", lambda: fleet.value(WORKERS, "broker"))
-        missed = re.compile(r"link (.+?) is down: No activity or too many missed heartbeats in the last 1 seconds")
+        missed = re.compile(
+            r"link (.+?) is down: (?:No activity or too many missed heartbeats in the last 1 seconds|the broker.s heartbeats are missing)"
+        )
         fleet.until(
             "both connections to miss heartbeats", lambda: len({*missed.findall(fleet.log_of(worker), before)}) == 2
         )

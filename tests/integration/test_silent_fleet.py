@@ -131,7 +131,7 @@ def test_each_connection_of_a_running_fleet_is_replaced_when_it_falls_silent(sto
         "worker: rota writes",
         "worker: rota handlers",
         "scheduler: rota listen",
-        "web: rota web",
+        "web: rota client",
         "client: rota wait",
     }
 

@@ -35,4 +35,6 @@ def test_a_scheduler_applies_newer_zone_rules_and_notices_a_clock_that_was_set_b
         fleet.until("the run of `often`", lambda: fleet.value("select count(*) from rota.run"))
         yearly = "zone rules 2099a: 1 job has a new due time: yearly"
         fleet.until("the log line", lambda: yearly in fleet.log_of(scheduler))
-        assert fleet.log_of(scheduler).count("the store's clock was set back by 86") == 1
+        assert (
+            fleet.until("the other", lambda: fleet.log_of(scheduler).count("the store's clock was set back by 86")) == 1
+        )

@@ -124,7 +124,7 @@ def test_all_connections_of_members_work_with_tls_and_others_are_refused(servers
                 "select application_name from pg_stat_activity where client_addr is not null"
             )
         }
-        assert names >= {f"rota {each}" for each in ("scheduler", "listen", "heartbeat", "worker begin", "handlers")}
+        assert names >= {f"rota {each}" for each in ("scheduler", "listen", "heartbeat", "worker", "handlers")}
         fleet.until("two connections of each member to RabbitMQ", lambda: servers.connections() == ["true"] * 4)
 
         by_address = servers.broker.replace("localhost", "127.0.0.1")

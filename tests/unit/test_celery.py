@@ -573,6 +573,14 @@ def test_expiry_revoke_and_cancel_reach_the_backend_and_the_signal(celery, start
         waiting.get()
 
 
+def test_a_revoke_leaves_the_state_of_a_task_that_runs_on_another_broker(celery, start):
+    box = start()
+    celery.backend.store_result("elsewhere", {}, "STARTED")
+    celery.control.revoke(["elsewhere", "nowhere"])
+    box.run_due()
+    assert [celery.AsyncResult(name).state for name in ("elsewhere", "nowhere")] == ["STARTED", "REVOKED"]
+
+
 def test_a_cancel_reaches_the_backend_for_a_task_without_code_or_worker(celery, start):
     box = start()
     box.client.apply(adopt(celery))

@@ -246,6 +246,12 @@ def test_the_first_import_runs_what_beat_would_send_at_once(celery, monkeypatch,
     assert sorted(first for first, *_ in celery.calls) == owed
 
 
+def test_the_import_names_an_entry_of_the_code_that_rota_would_refuse(celery):
+    celery.conf.beat_schedule = {"odd": {"task": "shop.note", "schedule": 60, "apply_offset": True}}
+    (found,) = periodic_tasks.convert(celery, [periodic("odd", crontab())], datetime.now(UTC))
+    assert "apply_offset" in found.error
+
+
 def test_projects_without_a_name_differ_and_no_name_looks_like_an_option():
     apps = [Celery(set_as_current=False, task_default_queue=queue) for queue in ("x", "y")]
     assert [app_name(each) for each in apps] == ["x", "y"]

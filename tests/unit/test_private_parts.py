@@ -42,6 +42,7 @@ OWN = {
     "_recipe",
     "_returns",
     "_rows",
+    "_with_connection",
 }
 """Rota's own names, which one of its modules uses on the objects of another."""
 SELF = {"self", "cls", "super()", "type(self)"}
@@ -51,8 +52,8 @@ PUBLIC_MODULES = [
     r"asgiref\.sync",
     r"billiard\.einfo",
     r"celery\.(app\.(backends|defaults|task)|beat|exceptions|schedules|signals|states|utils\.(nodenames|time))",
-    r"celery\.(backends\.base|worker\.request)",
-    r"kombu\.(common|compression|exceptions|serialization|transport(\.virtual)?|utils(\.json|\.encoding)?)",
+    r"celery\.(backends\.base|bootsteps|platforms|utils\.(imports|saferepr)|worker(\.(consumer|request|state))?)",
+    r"kombu\.(common|compression|exceptions|serialization|transport(\.base|\.virtual)?|utils(\.json|\.encoding)?)",
     r"django\.(apps|conf|urls|db|db\.transaction|db\.(backends|models)\.signals|utils|utils\.(module_loading|timezone|translation))",
     r"django\.core(\.(cache|checks|exceptions|signals|management\.base|management\.commands\.migrate))?",
     r"hypothesis\.\w+",

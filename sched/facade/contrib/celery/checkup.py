@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 PRIORITY = ("Rota has no priorities within a queue", "give urgent tasks a queue and workers of their own")
 UNREADABLE = (
     "the arguments are one opaque body, which the console, filters and limits cannot read",
-    "use the serializer json without compression",
+    "if you need these, use the serializer json without compression",
 )
 SHARED_RATE = ("it holds for all workers together, not for each", "multiply it by their number")
 _NO_URL = 'set it to "rota://" together with the transport'
@@ -61,8 +61,8 @@ def _settings(celery: Any) -> Iterator[Check]:
     elif str(conf.broker_url).startswith(("redis", "sentinel")):
         yield _warn("broker_url", "code that looks at it may call Redis through Celery's broker", _NO_URL)
     if others := sorted((conf.broker_transport_options or {}).keys() - {"apply_schedules"}):
-        yield _warn("broker_transport_options", f"Rota ignores {', '.join(others)}", "remove them after the move")
-    if not {"json", "application/json"} & set(conf.accept_content):
+        yield _warn("broker_transport_options", f"Rota ignores {', '.join(others)}", "they do no harm")
+    if "auth" in conf.accept_content:
         text = "jobs that Celery has not sent run, too, so signatures do not protect the workers"
         yield _warn("accept_content", text, "restrict who may write to the store")
     if conf.task_queue_max_priority:

@@ -59,6 +59,9 @@ def revoked(celery: Any, request: Request, reason: str) -> None:
     """Marks a task as revoked. `reason` is `revoked`, `terminated` or `expired`."""
     task = celery.tasks.get(request.get("task") or "")
     backend = (task or celery).backend
+    stranger = not request.get("task") and not isinstance(backend, DisabledBackend) and backend.persistent
+    if stranger and backend.get_state(request.id) != states.PENDING:
+        return  # Rota has no job of it, so it runs on another broker, or has ended long ago
     backend.mark_as_revoked(request.id, reason, request=request, store_result=_stores_errors(task, request))
     if task is not None:
         how = {"terminated": reason == "terminated", "signum": None, "expired": reason == "expired"}

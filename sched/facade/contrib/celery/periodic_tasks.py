@@ -10,6 +10,7 @@ from kombu.utils import json as kombu_json
 from rota.contrib.celery import beat
 from rota.contrib.celery.adoption import load
 from rota.contrib.celery.checkup import django_has
+from rota.sched.apps.app import App
 from rota.sched.base.errors import UsageError
 from rota.sched.model.celery_tasks import name_of
 from rota.sched.timing.schedule import Schedule, every
@@ -57,20 +58,22 @@ def convert(celery: Any, rows: Iterable[Any], now: datetime) -> Iterator[Found]:
             with beat.naming(f"the periodic task {row.name!r}"):
                 if (other := taken.setdefault(found.name, row.name)) != row.name:
                     raise UsageError(f"it and {other!r} would both be the schedule {found.name}: rename one")  # noqa: TRY301
-                found = _copy(row, found) if found.declared else _own(celery, row, found, now)
+                found = _copy(celery, row, found) if found.declared else _own(celery, row, found, now)
         except UsageError as error:
             found = found._replace(error=str(error))
         yield found
 
 
-def _copy(row: Any, found: Found) -> Found:
+def _copy(celery: Any, row: Any, found: Found) -> Found:
     """Beat has copied this row from the code, but has kept what people have changed in these columns."""
     if not row.enabled or row.one_off or row.start_time or row.expires:
         raise UsageError(
             "the table disables it or limits its time, but the app declares it, so Rota runs it regardless: "
             "remove it from beat_schedule and import again, or `rota pause` its schedule"
         )
-    return found._replace(note="the app declares it, and a worker stores it")
+    if entry := beat.entries(celery).get(row.name):
+        beat.declare_entry(App("celery"), celery, row.name, entry)  # raises UsageError if Rota would refuse it
+    return found._replace(note="the app declares it, and `rota apply` stores it")
 
 
 def _own(celery: Any, row: Any, found: Found, now: datetime) -> Found:
