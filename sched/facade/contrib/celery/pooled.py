@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from billiard.einfo import ExceptionInfo
-from celery import current_app
+from celery._state import get_current_app
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 from rota.contrib.celery import adoption, commits, ends
@@ -31,12 +31,11 @@ class Ticket:
     """An attempt on its way to the pool. A thread gets this very object, and so sees a cancel. A process gets a copy."""
 
     order: Order
-    celery: Any = current_app
+    celery: Any = None
 
     @cached_property
     def attempt(self) -> Attempt:
-        celery = getattr(self.celery, "_get_current_object", lambda: self.celery)()
-        return host.attempt_of(self.order, adoption.handler_of(celery, self.order.run.handler))
+        return host.attempt_of(self.order, adoption.handler_of(self.celery or get_current_app(), self.order.run.handler))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Ticket, (self.order,)
