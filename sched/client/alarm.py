@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -45,3 +45,12 @@ class Nap:
 
     seconds: float
     alarm: Alarm
+
+
+class Watcher:
+    """Stands in for the `end_watcher` of a store that tells nobody of ends."""
+
+    def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:  # noqa: ARG002 - as in a store
+        return nullcontext()
+
+    def close(self) -> None: ...

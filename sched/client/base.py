@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
-from rota.sched.client.wait import Watcher
+from rota.sched.client.alarm import Watcher
 from rota.sched.model import request as requests
 from rota.sched.store import open_store
 from rota.sched.store.protocol import PATIENCE

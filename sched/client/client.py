@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rota.sched.client import plans
 from rota.sched.client.alarm import Nap
 from rota.sched.client.base import Awaited, Blocking
-from rota.sched.client.lists import AsyncRows, Rows
 from rota.sched.client.read_methods import ReadMethods
 from rota.sched.client.write_methods import WriteMethods
 from rota.sched.handlers.context import CURRENT
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
 
-    from rota.sched.client.lists import Listing
+    from rota.sched.client.lists import AsyncRows, Listing, Rows
     from rota.sched.client.plans import Plan
     from rota.sched.model.policy import Duration
     from rota.sched.store.protocol import Store
@@ -91,6 +90,8 @@ class Client(Requests, Blocking):
         return self._do(plans.single(txn))
 
     def _rows(self, listing: Listing[T]) -> Rows[T]:
+        from rota.sched.client.lists import Rows
+
         return Rows(listing, self.store, self._do, brief=self.brief)
 
     def _do(self, plan: Plan[T]) -> T:
@@ -137,6 +138,8 @@ class AsyncClient(Requests, Awaited):
         return await self._do(plans.single(txn))
 
     def _rows(self, listing: Listing[T]) -> AsyncRows[T]:
+        from rota.sched.client.lists import AsyncRows
+
         return AsyncRows(listing, self.store, self._do, brief=self.brief)
 
     async def _do(self, plan: Plan[T]) -> T:

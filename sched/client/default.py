@@ -19,6 +19,7 @@ from rota.sched.base.urls import check_url
 from rota.sched.client.client import AsyncClient, Client
 from rota.sched.handlers.context import REPORTING, current_run
 from rota.sched.store import open_store
+from rota.sched.store.first_use import load_all
 from rota.sched.store.shared_links import ThreadedLink
 
 if TYPE_CHECKING:
@@ -67,6 +68,7 @@ _process = _Process()
 
 def use_store(url: str, app: Origin | None = None) -> None:
     """Puts a store in the place of ROTA_STORE. A worker names its own, which it may have got from `--store`, and its app."""
+    load_all()  # each process of a worker comes here at its start
     _process.store = url
     if app is not None and (own := _own_store(app)) and mask(own) != mask(url):
         log.warning(

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rota.sched.client import lists, plans, trends
+from rota.sched.client import plans
 from rota.sched.client.base import Base, listing, request
-from rota.sched.client.members import Members
-from rota.sched.client.show import named, naming, showing
-from rota.sched.client.wait import waiting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -43,6 +40,8 @@ class ReadMethods(Base):
         Raises:
             NotFound: the job does not exist.
         """
+        from rota.sched.client.show import named, naming, showing
+
         job, tick = yield from naming(self.store, named(target))
         return (yield from showing(self.store, job, tick))
 
@@ -75,6 +74,8 @@ class ReadMethods(Base):
             UsageError: a filter is unknown, empty or invalid.
             NotFound: `job` does not exist. The iterator raises this.
         """
+        from rota.sched.client import lists
+
         return lists.of_jobs("job", which, state, limit, recent=recent)
 
     @listing
@@ -87,6 +88,8 @@ class ReadMethods(Base):
         **which: Unpack[JobKeywords],
     ) -> Listing[JobRow]:
         """Lists only the schedules among `jobs`, as `rota jobs --schedules` does. It takes the same arguments."""
+        from rota.sched.client import lists
+
         return lists.of_jobs("schedule", which, state, limit, recent=recent)
 
     @listing
@@ -115,11 +118,15 @@ class ReadMethods(Base):
             cause: only dead runs with this cause, as `rota dead --causes` prints it.
             since, until: only runs that a scheduler claimed in this period, or for ended runs, that ended in it.
         """
+        from rota.sched.client import lists
+
         return lists.of_runs(which, state, limit, history=history, day=day, recent=recent)
 
     @listing
     def dead(self, *, limit: int | None = None, recent: bool = False, **which: Unpack[RunKeywords]) -> Listing[RunRow]:
         """Lists dead runs, as `rota dead` does. This is the same as `runs(state="dead")`."""
+        from rota.sched.client import lists
+
         return lists.of_runs(which, "dead", limit, recent=recent)
 
     @listing
@@ -128,6 +135,8 @@ class ReadMethods(Base):
 
         The cause of the latest death comes first. It takes the filters of `runs`, and returns at most `limit` causes.
         """
+        from rota.sched.client import lists
+
         return lists.of_causes(which, limit)
 
     @listing
@@ -144,6 +153,8 @@ class ReadMethods(Base):
         Raises:
             NotFound: the job does not exist. The iterator raises this.
         """
+        from rota.sched.client.members import Members
+
         return Members(target, state, deep=deep)
 
     @request
@@ -158,11 +169,15 @@ class ReadMethods(Base):
             jobs: the full ids of the jobs.
             limit: the most runs of each job.
         """
+        from rota.sched.client import lists
+
         return (yield from lists.last_runs(self.store, jobs, limit))
 
     @request
     def history_days(self) -> Plan[list[DayRow]]:
         """Returns the days of history that Rota keeps, the oldest first, as `rota export --list` does."""
+        from rota.sched.client import lists
+
         return (yield from lists.history_days(self.store))
 
     @request
@@ -178,6 +193,8 @@ class ReadMethods(Base):
 
         Handlers that have changed come first. Workers count the figures, so this reads no history.
         """
+        from rota.sched.client import trends
+
         return (yield from trends.counted(self.store))()
 
     @request
@@ -211,6 +228,8 @@ class ReadMethods(Base):
             UsageError: the job is a schedule, and you have not named a run.
             NotFound: the job does not exist. A job that you submitted with `connection` exists after your commit.
         """
+        from rota.sched.client.wait import waiting
+
         return (yield from waiting(self.store, target, timeout, handler, self._ends.get()))
 
     @request
@@ -229,5 +248,6 @@ class ReadMethods(Base):
             NotFound: the job does not exist. A full id always gets an explanation.
         """
         from rota.sched.client.explain import explaining
+        from rota.sched.client.show import named
 
         return (yield from explaining(self.store, named(target)))

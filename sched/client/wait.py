@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import time
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.arguments import quoted
@@ -16,7 +16,7 @@ from rota.sched.base.durations import duration_text, seconds
 from rota.sched.base.errors import NotMigrated, RotaError, TimedOut, Unreachable, UsageError
 from rota.sched.base.ids import RunKey, check_target, short
 from rota.sched.base.shell import argument
-from rota.sched.client.alarm import Alarm, Nap
+from rota.sched.client.alarm import Alarm, Nap, Watcher
 from rota.sched.client.show import naming, showing
 from rota.sched.model.attempts import NEVER_CAME, is_spoiled, result_of
 from rota.sched.model.job import JobRef
@@ -24,8 +24,6 @@ from rota.sched.store.transaction import Steps, transaction
 from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rota.sched.client.plans import Plan
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.job import ResultType
@@ -35,15 +33,6 @@ if TYPE_CHECKING:
 
 FIRST, GROWTH, LONGEST = 0.02, 1.5, 1.0
 """The first pause between two looks in seconds, the factor for each further one, and the longest."""
-
-
-class Watcher:
-    """Stands in for the `end_watcher` of a store that tells nobody of ends."""
-
-    def watching(self, job_id: str, hear: Callable[[], None]) -> AbstractContextManager[None]:  # noqa: ARG002 - as in a store
-        return nullcontext()
-
-    def close(self) -> None: ...
 
 
 def waiting(

@@ -8,13 +8,7 @@ from rota.sched.base.deprecation import warn_user
 from rota.sched.base.ids import RunKey
 from rota.sched.client import plans
 from rota.sched.client.base import Base, request
-from rota.sched.client.members import pausing
-from rota.sched.client.show import named
-from rota.sched.handlers.signature import by_name
 from rota.sched.model import request as requests
-from rota.sched.model.backfill import Backfill
-from rota.sched.model.dead import DeadResult
-from rota.sched.model.edits import Cancel, Pause, Resume, Trigger, Update
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -26,6 +20,7 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.client.redrive import Progress, Which
     from rota.sched.model.backfill import Backfilled
+    from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
     from rota.sched.model.filters import RunKeywords
     from rota.sched.model.job import Call, JobRef
@@ -149,6 +144,8 @@ class WriteMethods(Base):
             NotFound: the job, queue or handler does not exist.
         """
         from rota.sched.client.cancel import cancelling
+        from rota.sched.client.show import named
+        from rota.sched.model.edits import Cancel
 
         change = Cancel(self.name, reason, running=running)
         how: dict[str, Any] = {"everything": everything, "dry_run": dry_run, "progress": progress, "members": members}
@@ -200,6 +197,10 @@ class WriteMethods(Base):
             NotFound: the job does not exist or has already ended.
             Conflict: the job has another version. The message says who changed it.
         """
+        from rota.sched.client.show import named
+        from rota.sched.handlers.signature import by_name
+        from rota.sched.model.edits import Update
+
         args, arg = by_name(args), by_name(arg)
         change = Update(
             self._by(by), reason, when=when, args=args, arg=arg, parts=parts, version=version, run_now=run_now
@@ -227,6 +228,10 @@ class WriteMethods(Base):
         Raises:
             NotFound: the job does not exist or has already ended.
         """
+        from rota.sched.client.members import pausing
+        from rota.sched.client.show import named
+        from rota.sched.model.edits import Pause
+
         return (yield from pausing(self.store, named(target), Pause(self._by(by), reason, members=members)))
 
     @request
@@ -238,6 +243,10 @@ class WriteMethods(Base):
         A job that runs once starts now if it is late. If the job was paused with `members`, this resumes all its paused members, too.
         Takes the same arguments as `pause`, and raises the same errors.
         """
+        from rota.sched.client.members import pausing
+        from rota.sched.client.show import named
+        from rota.sched.model.edits import Resume
+
         return (yield from pausing(self.store, named(target), Resume(self._by(by), reason, members=members)))
 
     @request
@@ -253,6 +262,9 @@ class WriteMethods(Base):
             NotFound: the job does not exist or has already ended.
             Refused: the job runs only once, or another run is alive and the overlap policy is not "allow".
         """
+        from rota.sched.client.show import named
+        from rota.sched.model.edits import Trigger
+
         change = Trigger(self._by(by), reason)
         return (yield from plans.surely(lambda _: self.store.change(named(target), change)))
 
@@ -270,6 +282,7 @@ class WriteMethods(Base):
             Refused: no such run waits for a retry. The message names the state and the command that helps.
         """
         from rota.sched.client.retry import retrying
+        from rota.sched.client.show import named
 
         return (yield from retrying(self.store, target if isinstance(target, RunKey) else named(target)))
 
@@ -307,6 +320,8 @@ class WriteMethods(Base):
             UsageError: the range is invalid or has more than 100,000 ticks, or the store cannot backfill.
         """
         from rota.sched.client.backfill import backfilling
+        from rota.sched.client.show import named
+        from rota.sched.model.backfill import Backfill
 
         how = Backfill(named(target), start, end, self.name, unknown=unknown, dry=dry_run)
         return (yield from backfilling(self.store, how, per_second, progress))
@@ -322,11 +337,15 @@ class WriteMethods(Base):
             by: the name of the user who pauses it. Default: the name of this client.
             reason: the reason, as `rota status` shows it.
         """
+        from rota.sched.model.edits import Pause
+
         return (yield from plans.single(self.store.change(queue, Pause(self._by(by), reason, queue=True))))
 
     @request
     def resume_queue(self, queue: str, *, by: str | None = None, reason: str | None = None) -> Plan[PauseResult]:
         """Resumes a paused queue. Its late jobs run as after an outage. Takes the same arguments as `pause_queue`."""
+        from rota.sched.model.edits import Resume
+
         return (yield from plans.single(self.store.change(queue, Resume(self._by(by), reason, queue=True))))
 
     @request
@@ -390,6 +409,8 @@ class WriteMethods(Base):
             UsageError: the call selects no runs, a filter is empty, or no handler accepts the new arguments.
         """
         from rota.sched.client.redrive import how_to_redrive, redriving, selecting
+        from rota.sched.handlers.signature import by_name
+        from rota.sched.model.dead import DeadResult
 
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg))
@@ -415,6 +436,7 @@ class WriteMethods(Base):
         Selects the runs in the same way as `redrive`, and takes the same `dry_run` and `progress`.
         """
         from rota.sched.client.redrive import discarding, selecting, why_discarded
+        from rota.sched.model.dead import DeadResult
 
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         why = why_discarded(self.name, reason)

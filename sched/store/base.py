@@ -4,28 +4,16 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import short
-from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.model.job import REPLACED, NewJob
-from rota.sched.model.limits import PauseLimit, ReportOutcomes
 from rota.sched.model.needs import is_waiting
-from rota.sched.store.common.changes import Changing, carry_out
-from rota.sched.store.common.find_job import describe, find_job
-from rota.sched.store.common.large_args import first_whole
-from rota.sched.store.common.limits import add_waits, change_limits
-from rota.sched.store.common.limits.declarations import Declaring, announce_handlers
-from rota.sched.store.common.limits.find_turns import Looking
-from rota.sched.store.common.limits.pauses import Pausing, change_circuit, resume_keys
-from rota.sched.store.common.limits.renew_gates import Progress
-from rota.sched.store.common.needs.waiters import Waiting, progress
-from rota.sched.store.common.overdue import Watching
-from rota.sched.store.common.redrive import Burying
+from rota.sched.store.first_use import on_first_use
 from rota.sched.store.optional import Capabilities
 from rota.sched.store.transaction import Steps, Transaction, transaction
-from rota.sched.store.views import Filter, JobView
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -36,13 +24,22 @@ if TYPE_CHECKING:
     from rota.sched.model.limits.gates import StoredLimit
     from rota.sched.model.limits.groups import HeldGroup
     from rota.sched.model.names import Clash, HandlerRow
-    from rota.sched.store.views import Row
+    from rota.sched.store.common.limits.renew_gates import Progress
+    from rota.sched.store.statements import AllStatements, Statements
+    from rota.sched.store.views import JobView, Row
+
+    _Checked = AllStatements
+else:
+    _Checked = object  # the protocols have no code to inherit, and their modules import all rules
 
 T = TypeVar("T")
 
+if not TYPE_CHECKING:
 
-class Statements(Changing, Pausing, Protocol):
-    """The statements that a store provides for `BaseStore`."""
+    def __getattr__(name: str) -> type:
+        if name in {"Statements", "AllStatements"}:
+            return getattr(import_module("rota.sched.store.statements"), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 class BaseStore(Capabilities):
@@ -50,6 +47,8 @@ class BaseStore(Capabilities):
 
     @transaction()
     def change(self: Statements, target: str, change: Change[T]) -> Steps[T]:
+        from rota.sched.store.common.changes import carry_out
+
         answer: T = yield from carry_out(self, target, change)
         return answer
 
@@ -66,10 +65,16 @@ class BaseStore(Capabilities):
 
     @transaction(reads=True)
     def described(self, rows: Sequence[Row]) -> Steps[list[Row]]:
+        from rota.sched.store.common.find_job import describe
+
         return (yield from describe(self, rows))
 
     @transaction()
     def limits(self: Statements, change: LimitChange | None = None) -> Steps[list[Row]]:
+        from rota.sched.model.limits import PauseLimit, ReportOutcomes
+        from rota.sched.store.common.limits import change_limits
+        from rota.sched.store.common.limits.pauses import change_circuit, resume_keys
+
         if isinstance(change, ReportOutcomes) or (isinstance(change, PauseLimit) and change.key is not None):
             yield from change_circuit(self, change)
             return []
@@ -79,6 +84,8 @@ class BaseStore(Capabilities):
         return rows
 
     def holds(self: Statements, key: RunKey, fence: int) -> Steps[bool]:
+        from rota.sched.store.views import Filter
+
         rows = yield from self.rows("run", Filter(job=key.job_id, tick=key.scheduled_for))
         return any(row["state"] == "running" and row["fence"] == fence for row in rows)
 
@@ -113,6 +120,8 @@ class BaseStore(Capabilities):
         yield from ()
 
     def regate(self, after: Sequence[str] | None, most: int) -> Steps[Progress]:  # noqa: ARG002 - as above
+        from rota.sched.store.common.limits.renew_gates import Progress
+
         yield from ()
         return Progress()
 
@@ -130,6 +139,12 @@ class BaseStore(Capabilities):
 
     @transaction(reads=True)
     def show(self: Statements, job: str, tick: str | None = None, past: int = 20) -> Steps[JobView]:
+        from rota.sched.store.common.find_job import find_job
+        from rota.sched.store.common.large_args import first_whole
+        from rota.sched.store.common.limits import add_waits
+        from rota.sched.store.common.needs.waiters import progress
+        from rota.sched.store.views import Filter, JobView
+
         job_id = yield from find_job(self, job)
         which = Filter(job=job_id, tick=tick, limit=None)
         jobs = yield from first_whole(self, "job", which)
@@ -146,15 +161,17 @@ class BaseStore(Capabilities):
         return JobView(job_id, jobs[0] if jobs else None, runs, dead, history, needs)
 
 
-class AllStatements(Statements, Looking, Declaring, Burying, Waiting, Watching, Protocol):
-    """The statements for all rules in `common`."""
+def _run_filters() -> frozenset[str]:
+    from rota.sched.model.filters import RUN_FILTERS
+
+    return frozenset(RUN_FILTERS)
 
 
-class FullStore(BaseStore, AllStatements):
+class FullStore(BaseStore, _Checked):
     """The base class of Rota's own stores, which have all capabilities."""
 
     masked_url: str
-    dead_filters = frozenset(RUN_FILTERS)
+    dead_filters = on_first_use(_run_filters)
     keeps_needs = True
     reacts_to_deaths = True
 
@@ -178,6 +195,8 @@ class FullStore(BaseStore, AllStatements):
     def _announce(
         self, members: list[int] | None, handlers: Sequence[HandlerRow], queues: Sequence[str]
     ) -> Steps[list[Clash]]:
+        from rota.sched.store.common.limits.declarations import announce_handlers
+
         yield from announce_handlers(self, handlers, members, lambda rows: self.write_handlers(rows, queues))
         names = {handler.name for handler in handlers}
         return [clash for clash in (yield from self.clashes()) if clash.handler in names]

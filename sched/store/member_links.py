@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rota.sched import watchdog
 from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.store.first_use import load_all
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.shared_links import still_waiting
 from rota.sched.store.transaction import ping
@@ -37,9 +38,10 @@ REFUSED_SECONDS = 2.0
 
 
 class MemberLinks:
-    """The links of a member's event loop. `kind` names the shared connection."""
+    """The links of a member's event loop. `kind` names the shared connection. Creating them imports all parts of the store."""
 
     def __init__(self, store: Store, kind: str) -> None:
+        load_all()
         self.store = store
         self._shared = store.async_link(kind)
         self._turn = asyncio.Lock()

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 from rota.sched.base.errors import UsageError
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.sched.store.user_writes import execute_each
-from rota.sched.store.values import Event, EventView
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -28,6 +27,7 @@ if TYPE_CHECKING:
     from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.names import Clash, HandlerRow
     from rota.sched.store.user_writes import Patience, Write
+    from rota.sched.store.values import Event, EventView
     from rota.sched.store.views import Check, RowKind
     from rota.sched.timing.schedule import Schedule
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
@@ -296,6 +296,8 @@ class Events(Protocol):
     @transaction()
     def events(self, switch: Mapping[str, bool] | None = None) -> Steps[EventView]:
         """Switches types of events on or off. Returns the state of each type, and how many events wait."""
+        from rota.sched.store.values import EventView
+
         yield from ()
         return EventView({}, 0, None)
 

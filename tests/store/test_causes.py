@@ -6,7 +6,7 @@ import pytest
 from rota import Client
 from rota.sched.model.attempts import End
 from rota.sched.model.dead import cause_of, numbered
-from rota.sched.store.postgres.fragments import CAUSE
+from rota.sched.store.postgres.causes import CAUSE
 
 from tests.store.stores import POSTGRES, on, on_every_store
 

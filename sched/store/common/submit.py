@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rota.sched.base.errors import Refused
 from rota.sched.base.sizes import LARGE, divided, weight
-from rota.sched.store.common.needs.submit import keeping_needs, with_members
 from rota.sched.store.common.older_members import FEATURES, refuse_new_features
 from rota.sched.store.transaction import Query, Steps, Transaction
 
@@ -27,6 +26,8 @@ def submit_jobs(
 ) -> Transaction[list[JobRef | Refused]]:
     """`Requests.submit` for any jobs. Only those that have members, or are added as members, pass the code of `needs`."""
     if any(job.needs or job.joins for job in jobs):
+        from rota.sched.store.common.needs.submit import keeping_needs, with_members
+
         submit = with_members(keeping_needs(store), jobs, repeated=repeated, own_transaction=own_transaction)
     else:
         submit = store.submit(jobs, repeated=repeated, own_transaction=own_transaction)

@@ -6,7 +6,8 @@ from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.model.filters import Selection, escaped
-from rota.sched.store.postgres.fragments import HAS_CAUSE, OF_HANDLER
+from rota.sched.store.postgres.causes import HAS_CAUSE
+from rota.sched.store.postgres.fragments import OF_HANDLER
 
 if TYPE_CHECKING:
     from collections.abc import Collection

@@ -6,10 +6,8 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
-from rota.sched.model import dead
 from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
-from rota.sched.model.limits.gates import DIGEST, ESCAPED, JOB, KEY_JSON, KEY_LIMIT
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
 
@@ -173,6 +171,8 @@ def covers(run: str, *, tenant: bool = True) -> str:
 
 def stored_key(text: str) -> str:
     """SQL for the stored form of a key, as `rota.sched.model.limits.gates.stored_key` returns it."""
+    from rota.sched.model.limits.gates import DIGEST, ESCAPED, KEY_JSON, KEY_LIMIT
+
     return f"""case when length({text}) < {KEY_LIMIT} and length(to_json({text})::text) <= {KEY_JSON} then {text}
         else regexp_replace(left({text}, {KEY_LIMIT}), '{ESCAPED}', '?', 'g')
           || '~' || left(encode(sha256(convert_to({text}, 'UTF8')), 'base64'), {DIGEST}) end"""
@@ -222,6 +222,8 @@ def gates(run: str, job_id: str, alone: str, *, batch: bool = False) -> str:
     alone: whether the runs of its job must not overlap.
     batch: the statement has `kinds`.
     """
+    from rota.sched.model.limits.gates import JOB
+
     kind = f"({run}.queue, {run}.handler)"
     limits = f"select * from kinds where (queue, handler) = {kind}" if batch else _limits_of(run)
     limited = f"{kind} in (select queue, handler from kinds)" if batch else "exists (select from rota.limits)"
@@ -241,14 +243,23 @@ def alone(run: str) -> str:
 
     Once a schedule has ended, only its runs know that they take turns. A dead one keeps its gates for that.
     """
+    from rota.sched.model.limits.gates import JOB
+
     return f"""coalesce((select {ALONE} from rota.job j where j.id = {run}.id), exists (
       select from rota.run o where o.job_id >= {run}.id and o.job_id <= {run}.id and strpos(o.limits, '["{JOB}' || o.job_id) > 0))"""
 
 
 def only_alone(limits: str) -> str:
     """SQL that is true for runs that have no limits except that they must not overlap others of their job."""
+    from rota.sched.model.limits.gates import JOB
+
     return f"coalesce({limits}::jsonb #>> '{{1,0}}' like '{JOB}%%', true)"
 
+
+ADD_QUEUES = """
+insert into rota.queue (name) select name from unnest(%s::text[]) x(name)
+where not exists (select from rota.queue q where q.name = x.name) order by name on conflict do nothing
+"""
 
 WAKE_CHANNEL = "rota_wake"
 """The NOTIFY channel of schedulers, for cancel requests and for jobs that are due before a scheduler wakes (see `late`)."""
@@ -307,28 +318,6 @@ ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty
 
 A scan along the index run_claimed then skips the entries of ended runs, which an old snapshot keeps from being vacuumed.
 """
-
-_SPACES = r"[\t-\r\u001c-\u0020\u0085\u00a0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000]+"
-"""White space as Python sees it. In Postgres, the class of spaces depends on the locale."""
-
-
-def _words(characters: int) -> str:
-    return f"btrim(regexp_replace(left(reason, {characters}), '{_SPACES}', ' ', 'g'))"
-
-
-def _cause() -> str:
-    text = _words(dead.READ)
-    for pattern, replacement in dead.PHRASES:
-        text = f"regexp_replace({text}, '{pattern}', '{replacement}', 'g')"
-    text = f"regexp_replace({text} || ' ', '[^ ]*{dead.VARIES}', '# ', 'g')"
-    return f"coalesce(nullif(rtrim(left({text}, {dead.KEPT})), ''), '#')"
-
-
-CAUSE = _cause()
-"""The cause of a dead run, as `rota.sched.model.dead.cause_of` returns it."""
-_NUMBERED = f"coalesce(nullif(regexp_replace({_words(dead.KEPT)}, '[^ ]*[0-9][^ ]*', '#', 'g'), ''), '#')"
-HAS_CAUSE = f"({_NUMBERED} = %(cause)s or {CAUSE} = replace(%(cause)s, '{dead.EXACT}', ''))"
-"""The condition of the filter `cause`, as `rota.sched.model.dead.has_cause` has it."""
 
 
 def same_run(row: str) -> str:

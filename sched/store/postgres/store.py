@@ -12,8 +12,8 @@ from rota.sched.base.errors import StoreFault, Unreachable, UsageError
 from rota.sched.base.ids import check_name
 from rota.sched.base.masks import mask
 from rota.sched.base.urls import shown, split_url
-from rota.sched.model.edits import Update
 from rota.sched.store.common.forbid_commit import causes
+from rota.sched.store.first_use import Part, with_parts
 from rota.sched.store.postgres.connections.forbid_commit import seal
 from rota.sched.store.postgres.connections.hosts import Hosts, for_libpq
 from rota.sched.store.postgres.connections.link import (
@@ -27,31 +27,8 @@ from rota.sched.store.postgres.connections.listener import Listener
 from rota.sched.store.postgres.connections.pooler_headroom import Headroom
 from rota.sched.store.postgres.connections.watch_ends import EndWatcher
 from rota.sched.store.postgres.create_history_days import make_history
-from rota.sched.store.postgres.jobs import (
-    access,
-    admission,
-    apply,
-    backfill,
-    begin_and_end,
-    changes,
-    claim,
-    find_job,
-    fire_schedules,
-    handlers,
-    held,
-    limits,
-    mailboxes,
-    needs,
-    notifications,
-    on_conflict,
-    rates,
-    redrive,
-    submit,
-)
+from rota.sched.store.postgres.jobs import access, submit
 from rota.sched.store.postgres.jobs.base import Base
-from rota.sched.store.postgres.reading import doctor, latest_rows, lists
-from rota.sched.store.postgres.reading.doctor import search_path_checks
-from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, sweep
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.transaction import Transaction, apart, run_awaited, run_now
 
@@ -63,11 +40,58 @@ if TYPE_CHECKING:
     from rota.sched.base.ids import RunKey
     from rota.sched.model.attempts import End, Standing
     from rota.sched.model.edits import Change
+    from rota.sched.store.postgres.jobs import (
+        admission,
+        apply,
+        backfill,
+        begin_and_end,
+        changes,
+        claim,
+        find_job,
+        fire_schedules,
+        handlers,
+        held,
+        limits,
+        mailboxes,
+        needs,
+        notifications,
+        on_conflict,
+        rates,
+        redrive,
+    )
+    from rota.sched.store.postgres.reading import doctor, latest_rows, lists
+    from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, sweep
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Steps, Work
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.views import Check
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine
+else:  # a submit needs none of these parts, so each loads on first use
+    admission = Part("rota.sched.store.postgres.jobs.admission")
+    apply = Part("rota.sched.store.postgres.jobs.apply")
+    backfill = Part("rota.sched.store.postgres.jobs.backfill")
+    begin_and_end = Part("rota.sched.store.postgres.jobs.begin_and_end")
+    changes = Part("rota.sched.store.postgres.jobs.changes")
+    claim = Part("rota.sched.store.postgres.jobs.claim")
+    find_job = Part("rota.sched.store.postgres.jobs.find_job")
+    fire_schedules = Part("rota.sched.store.postgres.jobs.fire_schedules")
+    handlers = Part("rota.sched.store.postgres.jobs.handlers")
+    held = Part("rota.sched.store.postgres.jobs.held")
+    limits = Part("rota.sched.store.postgres.jobs.limits")
+    mailboxes = Part("rota.sched.store.postgres.jobs.mailboxes")
+    needs = Part("rota.sched.store.postgres.jobs.needs")
+    notifications = Part("rota.sched.store.postgres.jobs.notifications")
+    on_conflict = Part("rota.sched.store.postgres.jobs.on_conflict")
+    rates = Part("rota.sched.store.postgres.jobs.rates")
+    redrive = Part("rota.sched.store.postgres.jobs.redrive")
+    doctor = Part("rota.sched.store.postgres.reading.doctor")
+    latest_rows = Part("rota.sched.store.postgres.reading.latest_rows")
+    lists = Part("rota.sched.store.postgres.reading.lists")
+    events = Part("rota.sched.store.postgres.upkeep.events")
+    housekeeping = Part("rota.sched.store.postgres.upkeep.housekeeping")
+    members = Part("rota.sched.store.postgres.upkeep.members")
+    overdue = Part("rota.sched.store.postgres.upkeep.overdue")
+    sweep = Part("rota.sched.store.postgres.upkeep.sweep")
 
 T = TypeVar("T")
 
@@ -75,6 +99,7 @@ _CONTENDED = (errors.LockNotAvailable, errors.DeadlockDetected, errors.Serializa
 _NO_DAY = "history had no table for today, because no scheduler has run for more than a week: try again"
 
 
+@with_parts
 class PostgresStore(Base):
     """The PostgreSQL store. All its tables are in the schema `rota` of the database in the URL.
 
@@ -312,6 +337,9 @@ class PostgresStore(Base):
 
     def borrowed_change(self, target: str, change: Change[T]) -> Transaction[T]:
         """The change commits later, so it creates a new queue apart, and always tells the schedulers from which time to read."""
+        from rota.sched.model.edits import Update  # noqa: PLC0415 - a submit does not need it
+        from rota.sched.store.postgres.jobs.changes import wake_at_commit  # noqa: PLC0415 - a submit does not need it
+
         txn = self.change(target, change)
 
         def steps() -> Steps[T]:
@@ -320,7 +348,7 @@ class PostgresStore(Base):
             if isinstance(queue := change.parts.get("queue"), str):
                 yield from submit.add_queues_apart(self, [check_name(queue, "queue")])
             edited: Any = yield from txn.steps()
-            yield from changes.wake_at_commit(edited.job_id)
+            yield from wake_at_commit(edited.job_id)
             return cast("T", edited)
 
         return txn.with_steps(steps)
@@ -393,6 +421,8 @@ class PostgresStore(Base):
         return version
 
     def side_effects(self) -> list[Check]:
+        from rota.sched.store.postgres.reading.doctor import search_path_checks  # noqa: PLC0415 - a submit does not need it
+
         with closing(self.link("migrate")) as link:
             return link.run(Transaction("search_path", search_path_checks, pinned=False, reads=True))
 

@@ -6,11 +6,11 @@ from abc import abstractmethod
 from typing import TYPE_CHECKING
 
 from rota.sched.store.base import FullStore
-from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 if TYPE_CHECKING:
     from rota.sched.store.postgres.connections.link import AsyncLink
     from rota.sched.store.postgres.connections.listener import Listener
+    from rota.sched.store.postgres.jobs.pacing import SchedulerState
 
 
 class Base(FullStore):
@@ -23,6 +23,8 @@ class Base(FullStore):
     """The state of each scheduler by member id. Only tests have more than one."""
 
     def scheduler(self, member: int) -> SchedulerState:
+        from rota.sched.store.postgres.jobs.pacing import SchedulerState
+
         return self.schedulers.setdefault(member, SchedulerState(member))
 
     @property

@@ -9,6 +9,7 @@ from rota.sched.base.storable import for_jsonb
 from rota.sched.model.edits import Cancel, Cancelled
 from rota.sched.store.common.changes import Paused, StoredJob
 from rota.sched.store.postgres.fragments import (
+    ADD_QUEUES,
     CANCEL_NOTE,
     JOB_TO_HISTORY,
     JOB_TO_RUN,
@@ -21,7 +22,6 @@ from rota.sched.store.postgres.fragments import (
     whole_policy,
 )
 from rota.sched.store.postgres.jobs.access import may, rights_of
-from rota.sched.store.postgres.jobs.handlers import ADD_QUEUES
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from psycopg.types.json import Jsonb
 from rota.sched.model.names import LATELY, Announced, Clash, HandlerRow, clashes, latest, split_handler, unknown
+from rota.sched.store.postgres.fragments import ADD_QUEUES
 from rota.sched.store.transaction import Query, Steps
 
 if TYPE_CHECKING:
@@ -17,10 +18,6 @@ if TYPE_CHECKING:
 
     from rota.sched.base.errors import NotFound
 
-ADD_QUEUES = """
-insert into rota.queue (name) select name from unnest(%s::text[]) x(name)
-where not exists (select from rota.queue q where q.name = x.name) order by name on conflict do nothing
-"""
 ANNOUNCE = """
 insert into rota.handler (name, app, queue, args_schema, options, declarations, seen_at)
 select *, clock_timestamp() from unnest(%s::text[], %s::text[], %s::text[], %s::jsonb[], %s::jsonb[], %s::jsonb[])

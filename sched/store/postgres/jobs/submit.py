@@ -18,9 +18,8 @@ from rota.sched.base.ids import PARTITIONS
 from rota.sched.base.storable import for_jsonb
 from rota.sched.model.job import KEY_SECONDS, SUBMITTED, JobRef, NewJob, repetition
 from rota.sched.model.needs import NEVER
-from rota.sched.model.planning import first_due
-from rota.sched.store.common.on_conflict import take_over
 from rota.sched.store.postgres.fragments import (
+    ADD_QUEUES,
     WAKE_CHANNEL,
     array,
     columns,
@@ -33,7 +32,6 @@ from rota.sched.store.postgres.fragments import (
     tick,
 )
 from rota.sched.store.postgres.jobs.access import may
-from rota.sched.store.postgres.jobs.handlers import ADD_QUEUES
 from rota.sched.store.transaction import Query, Rows, Steps, Transaction, apart, transaction
 from rota.sched.timing.schedule import Once, Schedule
 
@@ -229,6 +227,8 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake:
     while left := [job for job in jobs if job.id not in answers]:
         once = {(job.scope, job.key or job.id): job for job in reversed(left)}  # a statement can insert a key only once
         for key, job in sorted(each for each in once.items() if each[1].on_conflict != "refuse"):
+            from rota.sched.store.common.on_conflict import take_over
+
             taken = yield from take_over(store, job, repeated=repeated)
             if isinstance(taken, JobRef):
                 answers[job.id] = taken
@@ -324,5 +324,7 @@ def _timing(job: NewJob, now: datetime | None) -> tuple[Any, ...]:
     when = job.when
     if isinstance(when, Once):
         return False, when.at, when.after or 0, None, NEVER if job.policy.needs else None, None
+    from rota.sched.model.planning import first_due
+
     first, due, mark = (None, None, None) if now is None else first_due(when, job.id, now)
     return True, first, 0, Jsonb(when.to_json()), due, mark
