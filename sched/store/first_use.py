@@ -82,7 +82,7 @@ def load_all() -> None:
     """Imports now what clients, and the stores that have been opened, would import on first use."""
     for name in DEFERRED:
         import_module(f"rota.sched.{name}")
-    for owner in {each for owner in _owners for each in owner.__mro__}:
+    for owner in {base for each in _owners for base in each.__mro__}:
         for value in list(vars(owner).values()):
             if isinstance(value, _Attribute):
                 value.__get__(None, owner)
