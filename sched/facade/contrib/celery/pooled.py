@@ -35,7 +35,9 @@ class Ticket:
 
     @cached_property
     def attempt(self) -> Attempt:
-        return host.attempt_of(self.order, adoption.handler_of(self.celery or get_current_app(), self.order.run.handler))
+        return host.attempt_of(
+            self.order, adoption.handler_of(self.celery or get_current_app(), self.order.run.handler)
+        )
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Ticket, (self.order,)
