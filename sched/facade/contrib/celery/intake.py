@@ -240,7 +240,7 @@ class Intake:
 
     def _on_cancel(self, bridge: host.BridgeProcess, number: int) -> None:
         if self._transport is not None:
-            self._transport.look(at_once=True)  # a revoke may name a signal
+            self._transport.look(after=time.monotonic())  # a revoke may name a signal
         if taken := self._find(bridge, number):
             taken.cancel() if taken.pool else self._give_back(taken)
 
@@ -294,6 +294,8 @@ class Intake:
                 except Exception as error:  # noqa: BLE001 - a serializer may raise anything
                     taken.end(host.end_of(attempt, None, error))
                 else:
+                    if message.headers["stamped_headers"]:  # a revoke by stamps may have been sent before it
+                        self._transport.look(after=taken.since)
                     consumer[1](message)
 
     def _any_consumer(self, queue: str) -> tuple[Any, Callable[[Any], None]] | None:

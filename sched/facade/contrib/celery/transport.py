@@ -237,7 +237,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
         self.boxes = mailboxes.Mailboxes()
-        self._look_at = self._away_until = 0.0
+        self._looked = self._away_until = 0.0
         self._warned = False
         _use_django_store()
 
@@ -259,10 +259,10 @@ class Transport(virtual.Transport):  # type: ignore[misc]
                     log.warning("Rota %s: %s", what, error)
                 self._warned, self._away_until = True, time.monotonic() + PAUSE_SECONDS
 
-    def look(self, *, at_once: bool = False) -> None:
-        """Delivers the mail of a worker, if it is time for that."""
-        if at_once or time.monotonic() >= self._look_at:
-            self._look_at, letters = time.monotonic() + LOOK_SECONDS / 2, list[tuple[str, Any]]()
+    def look(self, *, after: float | None = None) -> None:
+        """Delivers the mail of a worker, unless it has done so recently, or `after` this monotonic time."""
+        if self._looked <= (time.monotonic() - LOOK_SECONDS / 2 if after is None else after):
+            self._looked, letters = time.monotonic(), list[tuple[str, Any]]()
             self.tolerantly("gets no commands", lambda: letters.extend(self.boxes.take(self._callbacks, 500)))
             for queue, message in letters:
                 if queue in self._callbacks:
