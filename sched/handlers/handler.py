@@ -83,6 +83,8 @@ class Handler(Generic[P, R]):
         """An adapter sets this to False if a run has to die instead of starting again, after its worker was lost or stopped."""
         self.hosted = False
         """An adapter sets this if the worker of its framework runs the handler (`rota.workers.hosted`)."""
+        self.gets_arguments = True
+        """An adapter sets this to False if the function has its arguments from elsewhere."""
         self.hooks: list[Hook] = []
         """The hooks of the app around its runs."""
         self.is_async = inspect.iscoroutinefunction(called(function))

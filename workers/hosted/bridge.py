@@ -47,6 +47,7 @@ log = logging.getLogger(__name__)
 
 NOTE_SECONDS = 0.05
 """The bridge collects starts for this long. A run that has ended by then needs no note."""
+LINGER_SECONDS = 0.02
 UNSTARTED_SECONDS = 60.0
 """A retired bridge waits this long for the start of an attempt that its host has kept. The host may have dropped it."""
 LOOK_SECONDS = (5.0, 60.0)
@@ -220,8 +221,10 @@ class Bridge(Worker):
     async def _listen(self, reader: asyncio.StreamReader, received: bytearray) -> None:
         with suppress(OSError):
             while True:
-                for kind, *values in decode(received):
+                for kind, *values in (messages := decode(received)):
                     getattr(self, f"_on_{kind}")(*values)
+                if len(self._passed) - self._settings.concurrency > len(messages) > 0:
+                    await self._linger()
                 if not (more := await reader.read(_CHUNK)):
                     break
                 received += more
@@ -234,6 +237,13 @@ class Bridge(Worker):
             log.warning("run %s is lost, because the worker that ran it has died", run.key)
             self._pipeline.running.pop((run.key, run.fence), None)  # type: ignore[union-attr]  # a sweep recovers it
         self._stop.set()
+
+    async def _linger(self) -> None:
+        """The host has enough to do. Its messages wait in the socket, where they outlast its death, and their ends share a statement."""
+        transport: Any = self._writer.transport
+        transport.pause_reading()
+        await asyncio.sleep(LINGER_SECONDS)
+        transport.resume_reading()
 
     def _on_started(self, number: int) -> None:
         if passed := self._passed.get(number):

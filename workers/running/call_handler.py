@@ -63,7 +63,7 @@ def call(ctx: Context, attempt: Attempt) -> Any:
 
     The call, or else the coroutine, has to run in the variables of a `StartVariables.copy`.
     """
-    handler, arguments = attempt.handler, attempt.arguments()
+    handler, arguments = attempt.handler, attempt.arguments() if attempt.handler.gets_arguments else {}
     if handler.thread_hook is None:
         return (_acall if handler.is_async else _call)(ctx, attempt, arguments)
     with handler.thread_hook():

@@ -138,8 +138,8 @@ def add_tasks(app: App, celery: Any, report_to: Collection[str] = ()) -> None:
 
 
 def _add_task(app: App, task: Any, queue: str) -> None:
-    def run(ctx: Context, /, **arguments: Any) -> Any:
-        return running.run(task, ctx, arguments)
+    def run(ctx: Context, /, **arguments: Any) -> Any:  # noqa: ARG001 - they are in the message
+        return running.run(task, ctx)
 
     if (key := getattr(limit := limit_of(task), "key", None)) not in {None, "tenant"}:
         run.__signature__ = _with_key(inspect.signature(run), task, str(key))  # type: ignore[attr-defined]
@@ -147,7 +147,7 @@ def _add_task(app: App, task: Any, queue: str) -> None:
     options: Any = {"queue": queue, "retry": _BY_CELERY, "timeout": task.time_limit or None, "limit": limit}
     handler = app.handler(name=name_of(task.name), **options)(run)
     builtin = task.name.startswith("celery.")  # these only send other tasks, and a chord would hang without them
-    handler.hosted, handler.repeatable = True, bool(builtin or task.acks_late)
+    handler.hosted, handler.gets_arguments, handler.repeatable = True, False, bool(builtin or task.acks_late)
 
 
 def _with_key(signature: inspect.Signature, task: Any, key: str) -> inspect.Signature:

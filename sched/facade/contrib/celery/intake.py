@@ -236,6 +236,7 @@ class Intake:
         if not bridge.retired:
             self._backoff.reset()
             taken = Taken(bridge, number, f"rota:{next(_numbers)}", Ticket(order, self._celery), self._ended)
+            self._prepare(taken)  # now, and not while a process of the pool waits for it
             self._held.appendleft(taken) if order.run.paced else self._held.append(taken)
 
     def _on_cancel(self, bridge: host.BridgeProcess, number: int) -> None:
@@ -278,25 +279,30 @@ class Intake:
         while self._held and len(self._given) < self._room:
             if (taken := self._held.popleft()).over:
                 continue
-            order, attempt = taken.ticket.order, taken.ticket.attempt
-            self._given[tag := taken.tag] = taken
-            if (task := getattr(attempt.handler, "task", None)) is None:
-                if not self._pool.num_processes:  # Celery's autoscaler knows nothing of this run
+            self._given[taken.tag] = taken
+            if taken.message is None:  # a report, which is no task of Celery
+                if not self._pool.num_processes:  # Celery's autoscaler knows nothing of it
                     self._pool.grow()
                 taken.enter(self._pool, self._apply)
-            elif (consumer := self.consumers.get(order.queue) or self._any_consumer(order.queue)) is None:
-                self._give_back(taken)
-            else:
-                try:
-                    message = delivery.message_of(
-                        task, attempt, started=order.started, channel=consumer[0], delivery_tag=tag
-                    )
-                except Exception as error:  # noqa: BLE001 - a serializer may raise anything
-                    taken.end(host.end_of(attempt, None, error))
-                else:
-                    if message.headers["stamped_headers"]:  # a revoke by stamps may have been sent before it
-                        self._transport.look(after=taken.since)
-                    consumer[1](message)
+                continue
+            if taken.message.headers["stamped_headers"]:  # a revoke by stamps may have been sent before it
+                self._transport.look(after=taken.since)
+            taken.receive(taken.message)
+
+    def _prepare(self, taken: Taken) -> None:
+        """Makes the message of a task, or ends its attempt."""
+        order, attempt = taken.ticket.order, taken.ticket.attempt
+        if (task := getattr(attempt.handler, "task", None)) is None:
+            return
+        if (consumer := self.consumers.get(order.queue) or self._any_consumer(order.queue)) is None:
+            self._give_back(taken)
+            return
+        channel, taken.receive = consumer
+        try:
+            around = {"channel": channel, "delivery_tag": taken.tag}
+            taken.message = delivery.message_of(task, attempt, started=order.started, **around)
+        except Exception as error:  # noqa: BLE001 - a serializer may raise anything
+            taken.end(host.end_of(attempt, None, error))
 
     def _any_consumer(self, queue: str) -> tuple[Any, Callable[[Any], None]] | None:
         """A task may be in a queue of Rota's own handlers."""

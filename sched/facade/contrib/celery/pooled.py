@@ -67,6 +67,7 @@ class Taken:
 
     tag: the delivery tag of its message.
     ended: is called once, in any thread, when the attempt needs no place in the pool any more.
+    message, receive: the message of a task, and the callback of its consumer.
     request: Celery's, once the task is in the pool.
     silent: Celery must not report its end, because its run goes on elsewhere, or Rota reports it.
     """
@@ -77,6 +78,8 @@ class Taken:
     ticket: Ticket
     ended: Callable[[Taken], None]
     since: float = field(default_factory=time.monotonic)
+    message: Any = None
+    receive: Any = None
     pool: Any = None
     request: Any = None
     pid: int | None = None

@@ -60,9 +60,9 @@ class Traced:
 TRACED: ContextVar[Traced | None] = ContextVar("traced", default=None)
 
 
-def run(task: Any, ctx: Any, arguments: Mapping[str, Any]) -> Any:
+def run(task: Any, ctx: Any) -> Any:
     if (traced := TRACED.get()) is not None:
-        return _run(task, ctx, arguments, traced)
+        return _run(task, ctx, traced)
     # A sandbox has no worker of Celery, so this does its part.
     attempt, client, requeued = ctx._attempt, default.clients_of(None).blocking, []  # noqa: SLF001 - no part of the public interface
     number = attempt.run.key, attempt.run.attempt
@@ -75,7 +75,7 @@ def run(task: Any, ctx: Any, arguments: Mapping[str, Any]) -> Any:
     words = task.name, request.id, request.request_dict, request.body, request.content_type, request.content_encoding
     traced, request.acknowledged = Traced(partial(trace_task_ret, app=task.app), words), not task.acks_late
     try:
-        return _run(task, ctx, arguments, traced)
+        return _run(task, ctx, traced)
     finally:
         if traced.outcome is not None:
             request.on_success(traced.outcome)
@@ -84,7 +84,7 @@ def run(task: Any, ctx: Any, arguments: Mapping[str, Any]) -> Any:
             raise Snooze(REQUEUE_SECONDS)
 
 
-def _run(task: Any, ctx: Any, arguments: Mapping[str, Any], traced: Traced) -> Any:
+def _run(task: Any, ctx: Any, traced: Traced) -> Any:
     sender = Sender(ctx, ctx._attempt, traced.args[2])  # noqa: SLF001 - as above
     attempt, before = sender.attempt, SENDER.set(sender)
     attempt.provisional = partial(commits.checkpoint, sender, task.backend)
@@ -92,7 +92,7 @@ def _run(task: Any, ctx: Any, arguments: Mapping[str, Any], traced: Traced) -> A
     try:
         if done := commits.committed(attempt.checkpoint):
             sender.resumes = bool(done["result"])
-            traced.outcome = commits.resume(task, sender.request, _read(task, arguments, ctx.meta), done)
+            traced.outcome = commits.resume(task, sender.request, _read(task, attempt.arguments(), ctx.meta), done)
         else:
             traced.outcome = traced.function(*traced.args)
     except Exception:  # noqa: BLE001 - only some of Celery's pools would pass it on
@@ -106,14 +106,14 @@ def _run(task: Any, ctx: Any, arguments: Mapping[str, Any], traced: Traced) -> A
     finally:
         SENDER.reset(before)
     try:
-        return _end(task, sender, arguments, traced.outcome)
+        return _end(task, sender, traced.outcome)
     except BaseException:
         if attempt.completed:  # as for any handler, its error spoils a run that has taken effect
             ctx._pools.run(ctx._pools.store.settle([success(attempt)._replace(goes_on=True, waits=True)]))  # noqa: SLF001
         raise
 
 
-def _end(task: Any, sender: Sender, arguments: Mapping[str, Any], outcome: Sequence[Any]) -> Any:
+def _end(task: Any, sender: Sender, outcome: Sequence[Any]) -> Any:
     attempt, (failed, value, _) = sender.attempt, outcome
     error = ends.error_of(value) if failed else None
     if error is not None and sender.resumes:
@@ -121,7 +121,7 @@ def _end(task: Any, sender: Sender, arguments: Mapping[str, Any], outcome: Seque
         raise Unreachable(f"the task may have committed, and the next attempt does the rest: {error!r}") from error
     if failed and not isinstance(error, Ignore) and sender.pending:
         attempt.pending = NOTHING  # its writes are void, but Celery sends what a failed task has sent
-    again = _same_run(task, sender, arguments) if isinstance(error, Retry) else None
+    again = _same_run(task, sender, attempt.arguments()) if isinstance(error, Retry) else None
     _send_rest(sender, [each for each in sender.own if each is not again])
     if again is not None:
         raise _again(task, again) from getattr(error, "exc", None)
