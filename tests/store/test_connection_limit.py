@@ -226,6 +226,16 @@ def test_the_server_frees_the_sessions_of_a_member_that_a_proxy_has_lost(place, 
         assert (len(place.sql(OPEN.format("client"))) > 0, lost.run(own_name())) == (True, "rota heartbeat")
 
 
+@on(POSTGRES)
+async def test_explain_names_the_limit_for_a_running_run(place, worker):
+    (ctx,) = worker.begin()
+    with Client(place.store) as client:
+        assert "connection" not in client.explain(ctx.job_id)[0].text
+        (run,) = client.get(ctx.job_id).runs
+        client.run(place.store.beat(run["owner"], {"causes": {"connection_limit": "too many connections"}}))
+        assert "may be waiting for a connection" in client.explain(ctx.job_id)[0].text
+
+
 # rota doctor.
 
 

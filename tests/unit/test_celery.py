@@ -10,11 +10,12 @@ from unittest import mock
 
 import pytest
 import rota
-from celery import Celery, chain, chord, group, signals
+from celery import VERSION, Celery, chain, chord, group, signals
 from celery.exceptions import Ignore, Reject, TaskRevokedError, WorkerLostError
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import EncodeError, OperationalError
+from psycopg.errors import InsufficientPrivilege
 from rota import Call, Each, Limit, Unreachable, UsageError
 from rota.contrib.celery import adopt, groups, messages
 from rota.sched.client import plans
@@ -375,6 +376,21 @@ def test_the_length_of_a_queue_and_a_purge_cover_what_is_due(celery, start):
     assert noted(celery) == [600]
 
 
+def test_a_worker_waits_for_commands_through_an_outage_and_a_client_hears_of_a_missing_right(
+    celery, start, monkeypatch
+):
+    box, away = start(), Unreachable("the store is away")
+    with celery.connection() as connection:
+        celery.control.mailbox(connection).Node("worker", channel=connection.default_channel).listen()
+        monkeypatch.setattr(box.client.store, "take_letters", mock.Mock(side_effect=away))
+        with pytest.raises(TimeoutError):
+            connection.drain_events(timeout=0.01)
+    away.__cause__ = InsufficientPrivilege()
+    monkeypatch.setattr(box.client.store, "post", mock.Mock(side_effect=away))
+    with pytest.raises(UsageError, match="need the grants of the workers"):
+        celery.control.shutdown()
+
+
 def test_results_of_rpc_reach_their_sender(celery, start):
     celery.conf.result_backend = "rpc://"
     box = start()
@@ -500,8 +516,11 @@ def test_ignore_and_reject(celery, start, heard):
     box = start()
     ignored, rejected = signal.delay("ignore"), signal.delay("reject")
     assert outcomes(box.advance("1m")) == ["succeeded", "snooze", "dead"]
-    assert (ignored.state, ignored.info, rejected.state) == ("PROGRESS", {"done": 1}, "FAILURE")
-    assert [type(rejected.result), *(type(call["exception"]) for call in failures)] == [Reject, Reject]
+    assert (ignored.state, ignored.info) == ("PROGRESS", {"done": 1})
+    told = [type(call["exception"]) for call in failures]
+    assert (rejected.state, told) == (
+        ("FAILURE", [Reject]) if VERSION >= (5, 7) else ("PROGRESS", [])
+    )  # as on RabbitMQ
 
 
 def test_an_expected_error_fails_the_task_once_and_leaves_no_dead_run(celery, start):

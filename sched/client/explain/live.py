@@ -173,8 +173,8 @@ def _running(run: Row, status: StatusView) -> Reason:
     if _works_on(run):
         text = f"{run_text(run)} has failed, but {WORKS_ON}. It counts for overlap and limits until that ends, or {where} is restarted."
         return Reason("running", text, "rota status")
-    if cause := (member["stats"] or {}).get("causes", {}).get(CONNECTION_LIMIT):
-        text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some: {cause}."
+    if cause := status.causes.get(CONNECTION_LIMIT):
+        text = f"{run_text(run)} began at {since}, on {where}. It may be waiting for a connection, because the store refuses some ({cause})."
         return Reason("running", f"{text}{stop}", "rota doctor")
     beat = f"Its last heartbeat came {rough_text(member['beat_s'])} ago."
     return Reason(

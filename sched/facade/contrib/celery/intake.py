@@ -165,7 +165,8 @@ class Intake:
     def _tick(self) -> None:
         if self._transport is None:
             return
-        self._transport.look()
+        if self._transport.look() and self._serves is not None:
+            self._check_at = 0.0  # a command may have changed a queue, a rate or the pool
         now, settings = time.monotonic(), self._settings
         for taken in [each for each in self._held if each.since < now - HOLD_SECONDS]:
             self._held.remove(taken)

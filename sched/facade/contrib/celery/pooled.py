@@ -15,7 +15,7 @@ from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 from rota.contrib.celery import adoption, commits, ends
 from rota.contrib.celery.running import REQUEUE_SECONDS, TRACED, Traced
-from rota.sched.handlers.exceptions import Snooze
+from rota.sched.handlers.exceptions import NoRetry, Snooze
 from rota.workers.hosted import host
 
 if TYPE_CHECKING:
@@ -151,9 +151,12 @@ class Taken:
             self.end(end if end and end.kind == "succeeded" else ends.discarded(attempt))
         elif self.requeued or (request and not request.acknowledged):
             self.end(host.end_of(attempt, None, Snooze(REQUEUE_SECONDS)), noted=self.pid is not None)
+        elif request is None:
+            self.end(host.end_of(attempt, None, error))
+        elif self.silent or state.should_terminate or request._already_cancelled:  # noqa: SLF001 - as above
+            self.end(host.end_of(attempt, None, NoRetry(str(error) if self.silent else "its worker was terminated")))
         else:
-            unheard = self.silent or not request or state.should_terminate or request._already_cancelled  # noqa: SLF001 - as above
-            self.end(host.end_of(attempt, None, error if unheard else ends.reported(error)))
+            self.end(host.end_of(attempt, None, ends.reported(error)))
 
     def end(self, end: End, *, noted: bool = False) -> None:
         if not self.over:

@@ -11,7 +11,7 @@ import inspect
 import itertools
 import time
 from collections import Counter
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery._state import _get_active_apps, get_current_app
 from rota.contrib.celery import messages
-from rota.sched.base.errors import Conflict, NotFound, UsageError
+from rota.sched.base.errors import Conflict, NotFound, Unreachable, UsageError
 from rota.sched.client import default
 from rota.sched.handlers.context import current_run
 from rota.sched.model.celery_tasks import name_of
@@ -135,10 +135,22 @@ def instant(value: str | datetime | None) -> datetime | None:
     return found if found is None or found.tzinfo else found.replace(tzinfo=UTC)
 
 
+@contextmanager
+def without_waiting_for_rights() -> Iterator[None]:
+    """Rota treats a missing right like an outage, and kombu would try again for ever."""
+    try:
+        yield
+    except Unreachable as error:
+        if getattr(error.__cause__, "sqlstate", None) != "42501":
+            raise
+        raise UsageError(f"{error}: Celery's commands, events and rpc:// need the grants of the workers") from error
+
+
 def patiently(request: Callable[[Store], Transaction[Any]]) -> Any:
     """Asks the store, outside the caller's transaction."""
     client = default.clients_of(None).blocking
-    return client.run(request(client.store))
+    with without_waiting_for_rights():
+        return client.run(request(client.store))
 
 
 def quickly(request: Callable[[Store], Transaction[Any]]) -> Any:

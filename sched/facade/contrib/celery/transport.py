@@ -28,6 +28,7 @@ from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.version import __version__
 from rota.sched.client import default
 from rota.sched.model.celery_tasks import name_of
+from rota.sched.store.transaction import ping
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -80,7 +81,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         try:
-            self._publish(message, exchange, routing_key)
+            with sending.without_waiting_for_rights():
+                self._publish(message, exchange, routing_key)
         except Unreachable as error:
             _failed.add(self.connection.client)
             error.args = (_SAME_KEY.sub(_LOOK_FIRST, str(error)),)
@@ -244,7 +246,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     def establish_connection(self) -> Any:
         """After a failure, it asks the store. kombu waits for the intervals of a `retry_policy` only while it cannot connect."""
         if self.client in _failed:
-            sending.patiently(lambda store: store.identity())
+            sending.patiently(lambda _: ping())
             _failed.discard(self.client)
         return super().establish_connection()
 
@@ -259,14 +261,21 @@ class Transport(virtual.Transport):  # type: ignore[misc]
                     log.warning("Rota %s: %s", what, error)
                 self._warned, self._away_until = True, time.monotonic() + PAUSE_SECONDS
 
-    def look(self, *, after: float | None = None) -> None:
-        """Delivers the mail of a worker, unless it has done so recently, or `after` this monotonic time."""
-        if self._looked <= (time.monotonic() - LOOK_SECONDS / 2 if after is None else after):
-            self._looked, letters = time.monotonic(), list[tuple[str, Any]]()
-            self.tolerantly("gets no commands", lambda: letters.extend(self.boxes.take(self._callbacks, 500)))
-            for queue, message in letters:
-                if queue in self._callbacks:
-                    self._deliver(message, queue)
+    def _letters(self, most: int) -> list[tuple[str, Any]]:
+        """The mail of a worker. An error would end its remote control."""
+        letters: list[tuple[str, Any]] = []
+        self.tolerantly("gets no commands", lambda: letters.extend(self.boxes.take(self._callbacks, most)))
+        return letters
+
+    def look(self, *, after: float | None = None) -> bool:
+        """Delivers the mail of a worker, unless it has done so recently, or `after` this monotonic time. Returns whether there was any."""
+        if self._looked > (time.monotonic() - LOOK_SECONDS / 2 if after is None else after):
+            return False
+        self._looked = time.monotonic()
+        for queue, message in (letters := self._letters(500)):
+            if queue in self._callbacks:
+                self._deliver(message, queue)
+        return bool(letters)
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> None:  # noqa: ARG002 - as in kombu
         """Waits for one message. A worker without an event loop waits here, too."""
@@ -274,7 +283,8 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             self.intake.wait(LOOK_SECONDS)
             return
         end, pause = time.monotonic() + (math.inf if timeout is None else timeout), 0.01
-        while not (letters := self.boxes.take(self._callbacks, 1)):
+        obeys = any(queue.endswith(".pidbox") and ".reply." not in queue for queue in self._callbacks)
+        while not (letters := self._letters(1) if obeys else self.boxes.take(self._callbacks, 1)):
             if (left := end - time.monotonic()) <= 0:
                 raise TimeoutError("timed out")
             time.sleep(min(left, pause := min(LOOK_SECONDS, 1.3 * pause)))
