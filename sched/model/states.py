@@ -72,6 +72,18 @@ def is_idle(state: State | None) -> bool:
     return False
 
 
+def is_queued(state: State) -> bool:
+    """Whether a run in this state counts for the length of its queue: it is due, and has not started."""
+    match state:
+        case "waiting" | "held":
+            return True
+        case "running" | "retrying":
+            pass
+        case _:
+            of_later_release(state)
+    return False
+
+
 def is_pending(state: State | None) -> bool:
     """Whether a run in this state is alive, but no worker executes it. It can expire, and a cancel ends it at once."""
     match state:

@@ -36,7 +36,10 @@ def a_run(handler):
 @pytest.mark.parametrize("known", [True, False])
 async def test_only_coroutines_that_may_have_blocked_the_loop_are_charged(monkeypatch, known):
     """If the cause is known, runs of its handler fail with LoopBlocked. Otherwise, all coroutines count a lost worker."""
-    handlers = [SimpleNamespace(name=name, is_async=name != "sync", isolate=None) for name in ("bad", "good", "sync")]
+    handlers = [
+        SimpleNamespace(name=name, is_async=name != "sync", isolate=None, hosted=False)
+        for name in ("bad", "good", "sync")
+    ]
     cause, same, other, thread = (a_run(handlers[n]) for n in (0, 0, 1, 2))
     written = []
     link = SimpleNamespace(run=lambda txn: written.extend(txn[1][0]))

@@ -51,7 +51,7 @@ class Bench:
             self.link,
             consumer=self.consumer,
             publisher=self.publisher,
-            handlers={"work": SimpleNamespace(is_async=False, name="work", limit=None, repeatable=True)},
+            handlers={"work": SimpleNamespace(is_async=False, name="work", limit=None, repeatable=True, hosted=False)},
             execute=lambda _: executor,
             member=1,
             trust=self.trust,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from rota.sched.base.durations import shifted
-from rota.sched.model.states import STATES
+from rota.sched.model.states import STATES, is_queued, states_that
 from rota.sched.store.common.mailboxes import check_names, fitting
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import KEYS, MOST_KEYS, Delete, in_portions, locking, portions
@@ -98,7 +98,7 @@ def count_letters(store: Base, name: str) -> Steps[int]:
 def queue_length(store: Base, queue: str) -> Steps[int]:
     j, r, count, now = t.job.c, t.run.c, sa.select(sa.func.count()), (yield from store.now())
     jobs = count.where(j.queue == queue, ~j.recurring, ~j.paused, ~j.held, j.next_run_at <= now)
-    runs = count.where(r.queue == queue, r.state.in_(("waiting", "held")))
+    runs = count.where(r.queue == queue, r.state.in_(states_that(is_queued)))
     return sum(number for (number,) in (yield Query(sa.union_all(jobs, runs))))
 
 

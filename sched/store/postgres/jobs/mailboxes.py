@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import PARTITIONS
+from rota.sched.model.states import is_queued
 from rota.sched.store.common.mailboxes import check_names, fitting
+from rota.sched.store.postgres.fragments import state_that
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -62,7 +64,7 @@ select count(*) from rota.mailbox_lease m join rota.mailbox_letter l using (leas
 """
 # One statement, because a claim moves jobs from one table to the other.
 LENGTH = f"""
-select (select count(*) from rota.run where queue = %(queue)s and state in ('waiting', 'held')) + (
+select (select count(*) from rota.run where queue = %(queue)s and {state_that(is_queued)}) + (
   select count(*) from rota.job where part = any(array(select generate_series(0, {PARTITIONS - 1})::smallint))
     and queue = %(queue)s and schedule is null and not paused and next_run_at <= {_NOW})
 """
