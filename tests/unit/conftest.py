@@ -90,4 +90,6 @@ def a_delivered_attempt(**more):
     """An attempt whose message is not settled yet."""
     run = a_begun_run(**more)
     job = DeliveredRun(SimpleNamespace(epoch=1, tag=1), Work(*run.key, 1), run.key, "mail", 0.0)
-    return Attempt(job, run, SimpleNamespace(name="work", limit=None, schema={"additionalProperties": False}), 0.0)
+    return Attempt(
+        job, run, SimpleNamespace(name="work", limit=None, hosted=False, schema={"additionalProperties": False}), 0.0
+    )
