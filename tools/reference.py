@@ -28,7 +28,6 @@ from rota.sched.base.durations import duration_text
 from rota.sched.base.ids import RunKey
 from rota.sched.base.private_parts import PARTS, Part
 from rota.sched.client.explain.reasons import Reason
-from rota.sched.client.redrive import Which
 from rota.sched.gateway.client import TIMEOUT
 from rota.sched.handlers.handler import Handler, HandlerOptions
 from rota.sched.member.settings import Settings
@@ -36,7 +35,7 @@ from rota.sched.model.backfill import Gap
 from rota.sched.model.dead import DeadResult
 from rota.sched.model.declared_schedules import Applied
 from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
-from rota.sched.model.filters import JobKeywords, RunKeywords
+from rota.sched.model.filters import JobKeywords, RunKeywords, Which
 from rota.sched.model.request import Options
 from rota.sched.model.submission import KeywordOptions
 from rota.sched.store.protocol import PATIENCE

@@ -20,7 +20,7 @@ from rota.sched.client.show import named, naming
 from rota.sched.model import request as requests
 from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import check_new_args
-from rota.sched.model.filters import RUN_FILTERS, RunKeywords, checked
+from rota.sched.model.filters import RUN_FILTERS, Which, checked
 from rota.sched.model.job import JobRef
 from rota.sched.store.views import Filter
 
@@ -41,13 +41,6 @@ PAUSE = 0.05
 """The longest pause between two batches of a redrive with a rate, in seconds. It leaves room for other work in the store."""
 SLOWEST, FASTEST = 0.00001, 1_000_000
 """The limits of a rate, in runs per second."""
-
-
-class Which(RunKeywords, total=False):
-    """The filters of `Client.redrive`, which documents them."""
-
-    limit: int | None
-    max_redrives: int | None
 
 
 def dead_filter(runs: Sequence[str | RunKey], *, everything: bool = False, **which: Unpack[Which]) -> DeadFilter:

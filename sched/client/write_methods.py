@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
     from rota.sched.client.apply import AnyApp, Applied
     from rota.sched.client.plans import Plan
-    from rota.sched.client.redrive import Progress, Which
+    from rota.sched.client.redrive import Progress
     from rota.sched.model.backfill import Backfilled
     from rota.sched.model.dead import DeadResult
     from rota.sched.model.edits import Cancelled, Edited, PauseResult, Triggered
-    from rota.sched.model.filters import RunKeywords
+    from rota.sched.model.filters import RunKeywords, Which
     from rota.sched.model.job import Call, JobRef
     from rota.sched.model.request import Options, Parts, Submittable
     from rota.sched.model.states import State

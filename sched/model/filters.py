@@ -133,6 +133,13 @@ class RunKeywords(JobKeywords, total=False):
     backfilled: bool | None
 
 
+class Which(RunKeywords, total=False):
+    """The filters of `Client.redrive`, which documents them."""
+
+    limit: int | None
+    max_redrives: int | None
+
+
 _ABOUT = {name: hint.__metadata__[0] for name, hint in get_type_hints(Selection, include_extras=True).items()}
 _FIELDS = {about.keyword or name: name for name, about in _ABOUT.items()}
 RUN_FILTERS: dict[str, About] = {keyword: _ABOUT[name] for keyword, name in _FIELDS.items()}

@@ -39,6 +39,7 @@ class Step(bootsteps.StartStopStep):
 
 @shared_task(name="shop.pid")
 def pid():
+    Celery("another")
     return os.getpid()
 
 

@@ -36,13 +36,12 @@ from rota.cli.main import app as commands
 from rota.sched.apps.app import ScheduleOptions
 from rota.sched.base.ids import new_job_id
 from rota.sched.client.client import Requests
-from rota.sched.client.redrive import Which
 from rota.sched.gateway import commands as amqp
 from rota.sched.gateway import schemas
 from rota.sched.handlers.handler import HandlerOptions
 from rota.sched.member.settings import Settings
 from rota.sched.model.access import Right
-from rota.sched.model.filters import JobKeywords, RunKeywords
+from rota.sched.model.filters import JobKeywords, RunKeywords, Which
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import OWN
 from rota.sched.model.request import Options

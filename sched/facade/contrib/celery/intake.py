@@ -110,6 +110,7 @@ class Intake:
         self._hub: Any = None
         self._timer: Any = None
         self._serves: object = None
+        """What the current bridge was started for. None if a new one is due."""
         self._bridges_started = 0
         self._room, self._check_at, self._backoff, self._thread = 0, 0.0, Backoff(1.0, 30.0), 0
 
@@ -135,7 +136,7 @@ class Intake:
         self._transport, self._check_at = None, 0.0
 
     def drain(self) -> None:
-        """Limits the time for Rota's own handlers. A signal's handler may call this."""
+        """Limits the time for Rota's own handlers."""
         for bridge in list(self._bridges.values()):
             bridge.send("drain")
 
@@ -175,15 +176,18 @@ class Intake:
             if taken.bridge.died and taken.bridge.died + settings.lease - 2 * settings.beat < now:
                 taken.abandon("the process that renewed its lease has died")
         if now >= self._check_at:
-            self._check_at, self._room = now + 1, self._consumer.controller.max_concurrency or self._pool.num_processes
-            rates = [(name, self._celery.tasks[name].rate_limit) for name in self._consumer.strategies]
-            if (
-                serves := ({*self.consumers, *(self._launch.queues if self._launch else ())}, self._room, rates)
-            ) != self._serves:
-                self._retire()
-                self._serves = serves
-                if serves[0] and self._room:
-                    self._start_bridge(serves[0])
+            self._check_at = now + 1
+            self._follow_changes()
+
+    def _follow_changes(self) -> None:
+        self._room = self._consumer.controller.max_concurrency or self._pool.num_processes
+        queues = {*self.consumers, *(self._launch.queues if self._launch else ())}
+        rates = [(name, self._celery.tasks[name].rate_limit) for name in self._consumer.strategies]
+        if (queues, self._room, rates) != self._serves:
+            self._retire()
+            self._serves = queues, self._room, rates
+            if queues and self._room:
+                self._start_bridge(queues)
 
     def _start_bridge(self, queues: Collection[str]) -> None:
         adoption.add_tasks(self._app, self._celery, report_to=self.consumers)

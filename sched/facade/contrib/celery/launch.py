@@ -6,6 +6,7 @@ import logging
 import multiprocessing
 import os
 import threading
+import time
 from typing import TYPE_CHECKING, Any
 
 from celery import platforms, signals
@@ -44,27 +45,24 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
     loads = bool(natives or start.main or own.worker_hooks[1:] or not all(h.hosted for h in own.handlers.values()))
     queues = {h.queue for h in own.handlers.values() if not h.hosted}.union(*map(queues_of, natives))
     launch = celery.rota_launch = Launch(settings, () if settings.queues else queues, loads, start.prepare, start.main)
-    stops: list[object] = []
+    stopping = threading.Event()
 
-    def drain(**_: Any) -> None:
-        """Celery would wait for its tasks for ever."""
-        if not stops:
-            stops.append(
-                timer := threading.Timer(max(settings.drain_timeout - 3, settings.drain_timeout / 2) - 0.2, abandon)
-            )
-            timer.daemon = True
-            timer.start()
-            end_after(settings.drain_timeout)
-            for each in forks:
-                each.terminate()
-            if launch.intake is not None:
-                launch.intake.drain()
-
-    def abandon() -> None:
+    def drain() -> None:
+        """Celery would wait for its tasks for ever. They have to end just before the bridge hands their runs back."""
+        for each in forks:
+            each.terminate()
         if launch.intake is not None:
+            launch.intake.drain()
+            time.sleep(max(0.0, settings.drain_timeout - min(3.0, settings.drain_timeout / 2) - 0.2))
             launch.intake.abandon()
 
-    signals.worker_shutting_down.connect(drain)
+    @signals.worker_shutting_down.connect  # type: ignore[untyped-decorator]
+    def stop(**_: Any) -> None:
+        if not stopping.is_set():
+            stopping.set()
+            end_after(settings.drain_timeout)
+            threading.Thread(target=drain, daemon=True).start()
+
     try:
         code = celery.start(_words(celery, own, start))
     finally:
@@ -73,7 +71,7 @@ def run_worker(celery: Any, own: App, start: Start) -> tuple[int, Any]:
             each.join()
     if launch.error is not None:
         raise launch.error
-    return 0 if stops else code or 0, launch.value
+    return 0 if stopping.is_set() else code or 0, launch.value
 
 
 def _words(celery: Any, own: App, start: Start) -> list[str]:

@@ -7,10 +7,10 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from billiard.einfo import ExceptionInfo
-from celery._state import get_current_app
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 from rota.contrib.celery import adoption, commits, ends
@@ -35,9 +35,10 @@ class Ticket:
 
     @cached_property
     def attempt(self) -> Attempt:
-        return host.attempt_of(
-            self.order, adoption.handler_of(self.celery or get_current_app(), self.order.run.handler)
-        )
+        celery = (
+            self.celery or import_module("celery._state").default_app
+        )  # a task may make another app the current one
+        return host.attempt_of(self.order, adoption.handler_of(celery, self.order.run.handler))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Ticket, (self.order,)
