@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 AT_ONCE = 1000
 """The most rows that a transaction forgets in each table."""
 
-_NOW = "statement_timestamp()"
+_NOW = "now()"
 _UNTIL = f"{_NOW} + make_interval(secs => %(seconds)s)"
 _LAZY = "set_config('synchronous_commit', 'off', true)"
 """The commit does not wait for the disk."""
