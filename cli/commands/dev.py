@@ -180,7 +180,7 @@ async def _run_here(
 
 
 async def _run_in_bridge(before: Mapping[str, float], scripted: bool, *members: Any) -> str | None:  # noqa: FBT001 - for a partial
-    """With an app of Celery, its worker has the process of the command, and all else runs beside it."""
+    """With a Celery app, Celery's worker takes the command's process, and the other members run in its bridge."""
     output.scripted.set(scripted)
     return await _run(before, *members)
 

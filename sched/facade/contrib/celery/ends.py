@@ -27,7 +27,7 @@ REPORTED = "Celery has reported this failure."
 DISCARDED = "Celery has discarded the task, because it was revoked or has expired"
 EXPECTED = "the task has raised the expected error"
 _KNOWN = (DISCARDED, EXPECTED, "the task has expired")
-"""The beginnings of the reasons of those cancelled runs whose end Celery has reported."""
+"""If the reason of a cancelled run begins with one of these, Celery has already reported its end."""
 OVERLAP = timedelta(minutes=1)
 """A look for cancels goes back this far before the last one, because a cancel may commit late."""
 
