@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import socket
-from functools import wraps
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
 
 from rota.sched.base.arguments import check_text, quoted
 from rota.sched.base.durations import seconds
 from rota.sched.base.errors import UsageError
 from rota.sched.client.alarm import Watcher
+from rota.sched.client.shared_commits import SharedCommits
 from rota.sched.model import request as requests
 from rota.sched.store import open_store
 from rota.sched.store.protocol import PATIENCE
@@ -87,6 +88,7 @@ class Base:
         self.name = name or f"client@{socket.gethostname()}"
         self._timeout = seconds(timeout, "timeout")
         self._ends: PerProcess[Watcher] = PerProcess(getattr(store, "end_watcher", Watcher))
+        self._commits: PerProcess[SharedCommits] | None = PerProcess(partial(SharedCommits, store, self._timeout))
         if not self._timeout:
             raise UsageError(f"timeout is {quoted(timeout)}: give more than 0 seconds, or leave it out")
 

@@ -18,6 +18,7 @@ from rota.sched.store.transaction import Transaction, Work
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rota.sched.client.shared_commits import SharedCommits
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.store.protocol import Store
 
@@ -34,16 +35,21 @@ def single(txn: Transaction[T]) -> Plan[T]:
     return answer
 
 
-def surely(attempt: Callable[[bool], Transaction[T]], remedy: str = "check the job before you try again") -> Plan[T]:
+def surely(
+    attempt: Callable[[bool], Transaction[T]],
+    remedy: str = "check the job before you try again",
+    first: Plan[T] | None = None,
+) -> Plan[T]:
     """Retries a transaction while its outcome is unknown.
 
     attempt: returns the transaction. Its argument says whether this is a retry.
     remedy: the advice in the error message if the outcome is still unknown at the end.
+    first: takes the place of the first attempt.
     """
     n, unknown = 0, False
     while True:
         try:
-            answer: T = yield attempt(n > 0)
+            answer: T = (yield from first) if first and not n else (yield attempt(n > 0))
         except NotMigrated:
             raise
         except Unreachable as error:
@@ -78,10 +84,13 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
             raise
 
 
-def submitting(store: Store, jobs: Sequence[NewJob], connection: object | None = None) -> Plan[list[JobRef]]:
+def submitting(
+    store: Store, jobs: Sequence[NewJob], connection: object | None = None, shared: SharedCommits | None = None
+) -> Plan[list[JobRef]]:
     """Stores jobs in batches. After a lost response it sends the same ids again, so no job is stored twice.
 
-    With `connection`, all jobs or none become part of the caller's transaction, and there are no retries.
+    With `connection`, all jobs or none become part of the caller's transaction, and there are no retries. With `shared`, a single
+    job may share its commit with those of other threads or tasks.
     """
     refs: list[JobRef] = []
     batches = in_batches(jobs)
@@ -90,6 +99,7 @@ def submitting(store: Store, jobs: Sequence[NewJob], connection: object | None =
             refs += yield from surely(
                 lambda repeated, batch=batch: all_or_none(submit_jobs(store, batch, repeated=repeated)),  # type: ignore[misc]
                 _how_to_repeat(batch),
+                shared.first_try(jobs[0]) if shared and len(jobs) == 1 and shared.accepts(jobs[0]) else None,
             )
     elif batches:
         refs = yield connection, all_or_none(*(submit_jobs(store, batch, own_transaction=False) for batch in batches))

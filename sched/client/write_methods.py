@@ -84,7 +84,8 @@ class WriteMethods(Base):
             Unreachable: the store did not answer, even after three more tries. The message says whether the job may have been
                 stored. With a key or a name, you can safely submit it again.
         """
-        (ref,) = yield from plans.submitting(self.store, [requests.new_job(call, when, **options)], connection)
+        job, shared = requests.new_job(call, when, **options), self._commits and self._commits.get()
+        (ref,) = yield from plans.submitting(self.store, [job], connection, shared)
         return ref
 
     @request

@@ -284,6 +284,14 @@ class Starts(Protocol):
         raise UsageError(_NO_STARTS)
 
 
+class LockWaits(Protocol):
+    """Without this, a client stores each job that has a key in a commit of its own."""
+
+    def without_lock_waits(self, txn: Transaction[T]) -> Transaction[T]:
+        """Returns a transaction that soon raises Unreachable where this one would wait for a lock."""
+        return txn
+
+
 class SideEffects(Protocol):
     def side_effects(self) -> list[Check]:
         """Warnings about what the store's schema does to the user's own tables."""
@@ -402,6 +410,7 @@ class Capabilities(
     MemberFigures,
     Mailboxes,
     Starts,
+    LockWaits,
     SideEffects,
     Events,
     FormerKeys,

@@ -1,17 +1,20 @@
-"""A request that waits for a user's transaction holds up no other thread or task of its client."""
+"""A request that waits for a user's transaction holds up no other thread or task of its client, and submits share commits."""
 
 from __future__ import annotations
 
 import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from rota import AsyncClient, Client
+from rota import AsyncClient, Client, Conflict, Unreachable
+from rota.sched.client import shared_commits
 from rota.sched.client.default import Clients
 from rota.sched.model.job import Call
 
 from tests.store.stores import POSTGRES, on
-from tests.waiting import BOUND, until_async
+from tests.waiting import BOUND, until, until_async
 
 CALL = Call("send", {}, "mail")
 OPEN = "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'rota client'"
@@ -41,3 +44,84 @@ async def test_a_submit_passes_those_that_wait_for_a_key(place, kind):
         assert [each.duplicate for each in await asyncio.gather(*clicks)] == [True] * 3
         await until_async(lambda: place.sql(OPEN) == [1], "the further connections to close")
         await awaited.close()
+
+
+@pytest.fixture
+def patient(monkeypatch):
+    """A sender waits for its leader, however slow the machine is."""
+    monkeypatch.setattr(shared_commits, "SHARE_SECONDS", BOUND)
+
+
+async def in_one_commit(client, *requests):
+    """Starts submits behind a leader that has stored as many jobs, so that the first of them takes all the others."""
+    line = client._commits.get()
+    line._leader = leader = object()
+    tasks = [asyncio.create_task(client.submit(call, **options)) for call, options in requests]
+    await until_async(lambda: len(line._waiting) == len(tasks))
+    line._pass_on(leader, len(tasks))
+    return tasks
+
+
+@on(POSTGRES)
+@pytest.mark.usefixtures("patient")
+def test_threads_share_commits(place):
+    with closing(Client(place.store)) as client, ThreadPoolExecutor(8) as pool:
+        line, first = client._commits.get(), threading.Event()
+        line._leader = first
+        refs = [pool.submit(client.submit, Call("send", {"n": n}, "mail")) for n in range(8)]
+        until(lambda: len(line._waiting) == 8)
+        line._pass_on(first, 8)
+        assert [client.get(ref.result()).job["args"] for ref in refs] == [{"n": n} for n in range(8)]
+    assert place.sql("select count(distinct xmin::text) from rota.job") == [1]
+
+
+@on(POSTGRES)
+@pytest.mark.usefixtures("patient")
+async def test_each_sender_of_a_shared_commit_gets_its_own_answer(place):
+    async with AsyncClient(place.store) as client:
+        old, other = await client.submit(CALL, key="old"), Call("send", {"n": 1}, "mail")
+        requests = [(other, {"key": "old"}), (CALL, {"key": "old"}), (CALL, {"key": "new"}), (CALL, {"key": "new"})]
+        tasks = await in_one_commit(client, *requests, (CALL, {}))
+        conflict, again, new, twin, plain = await asyncio.gather(*tasks, return_exceptions=True)
+    assert isinstance(conflict, Conflict)
+    assert (again.id, again.duplicate, twin.id, twin.duplicate) == (old.id, True, new.id, True)
+    assert sorted(place.sql("select id::text from rota.job")) == sorted([old.id, new.id, plain.id])
+
+
+@on(POSTGRES)
+@pytest.mark.usefixtures("patient")
+async def test_a_key_that_a_user_holds_delays_only_its_own_sender_of_a_shared_commit(place):
+    async with AsyncClient(place.store) as client:
+        with closing(Client(place.store)) as blocking, place.engine.connect() as user:
+            blocking.submit(CALL, key="held", connection=user)
+            *free, held = await in_one_commit(client, (CALL, {"key": "a"}), (CALL, {}), (CALL, {"key": "held"}))
+            assert [each.duplicate for each in await asyncio.wait_for(asyncio.gather(*free), BOUND)] == [False] * 2
+            user.commit()
+        assert (await held).duplicate
+
+
+@on(POSTGRES)
+@pytest.mark.usefixtures("patient")
+@pytest.mark.parametrize("error", [Unreachable("the answer is lost"), asyncio.CancelledError()], ids=["lost", "cancel"])
+async def test_a_shared_commit_without_an_answer_stores_each_job_once(place, monkeypatch, error):
+    async with AsyncClient(place.store) as client:
+        run = client._link.run
+
+        async def without_answer(txn):
+            monkeypatch.setattr(client._link, "run", run)
+            await run(txn)
+            raise error
+
+        monkeypatch.setattr(client._link, "run", without_answer)
+        _, *others = await asyncio.gather(*await in_one_commit(client, *[(CALL, {})] * 3), return_exceptions=True)
+    assert len(stored := place.sql("select id::text from rota.job")) == 3
+    assert len({each.id for each in others} & set(stored)) == 2
+
+
+@on(POSTGRES)
+@pytest.mark.usefixtures("patient")
+async def test_a_sender_that_is_cancelled_in_the_line_stores_nothing_and_holds_up_nobody(place):
+    async with AsyncClient(place.store) as client:
+        first, second = await in_one_commit(client, (CALL, {}), (CALL, {}))
+        first.cancel()
+        assert [(await asyncio.wait_for(second, BOUND / 2)).id] == place.sql("select id::text from rota.job")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -30,7 +31,7 @@ from rota.sched.store.postgres.create_history_days import make_history
 from rota.sched.store.postgres.jobs import access, submit
 from rota.sched.store.postgres.jobs.base import Base
 from rota.sched.store.protocol import PATIENCE
-from rota.sched.store.transaction import Transaction, apart, run_awaited, run_now
+from rota.sched.store.transaction import Query, Steps, Transaction, apart, run_awaited, run_now
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -298,6 +299,13 @@ class PostgresStore(Base):
 
     def async_link(self, purpose: str, seconds: float = PATIENCE) -> AsyncLink:
         return AsyncLink(self._hosts, purpose, seconds)
+
+    def without_lock_waits(self, txn: Transaction[T]) -> Transaction[T]:
+        def steps() -> Steps[T]:
+            yield Query("set local lock_timeout = '100ms'")
+            return (yield from txn.steps())
+
+        return replace(txn, steps=steps, single=False)
 
     def end_watcher(self) -> EndWatcher:
         return EndWatcher(lambda: self.link("wait"))

@@ -80,4 +80,5 @@ def _open(url: str, for_tests: str | None) -> Clients:
     if for_tests:
         link = _InTests(clients.blocking.store, for_tests)
         clients.blocking._link, clients.awaited._link = link, InOrmThread(link)  # noqa: SLF001 - its own clients
+        clients.blocking._commits = clients.awaited._commits = None  # noqa: SLF001 - each thread has its own transaction
     return clients

@@ -1,0 +1,127 @@
+"""Lets the threads or tasks that share a client store their jobs in one commit. Otherwise each would wait for the commits of all others.
+
+One sender at a time leads: it stores its own job, and those of others that wait. It takes only half of all senders, so that the rest
+can prepare their next jobs while the store waits for its disk. Each sender gets the answer or the error that it would have got alone.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from copy import copy
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import RotaError, Unreachable
+from rota.sched.base.sizes import LARGE
+from rota.sched.client.alarm import Alarm, Nap
+from rota.sched.handlers.context import CURRENT
+from rota.sched.store.common.submit import BATCH, all_or_none, submit_jobs
+from rota.sched.store.optional import LockWaits, lacks
+from rota.sched.store.shared_links import SHARE_SECONDS, still_waiting
+from rota.sched.timing.schedule import Once
+
+if TYPE_CHECKING:
+    from rota.sched.client.plans import Plan
+    from rota.sched.model.job import JobRef, NewJob
+    from rota.sched.store.protocol import Store
+
+
+@dataclass(eq=False, slots=True)
+class _Sender:
+    """A call of `submit`. Once it is `served`, an `answer` of None tells it to store its job alone."""
+
+    job: NewJob
+    alarm: Alarm = field(default_factory=Alarm)
+    served: bool = False
+    answer: JobRef | RotaError | None = None
+
+
+class SharedCommits:
+    """The senders of one client in one process. `seconds` is the client's time limit."""
+
+    def __init__(self, store: Store, seconds: float) -> None:
+        self._store, self._seconds = store, seconds
+        self._lock = threading.RLock()
+        self._waiting: list[_Sender] = []
+        self._leader: _Sender | None = None
+        self._last_size = 0
+
+    def accepts(self, job: NewJob) -> bool:
+        """Whether a job cannot hold up others. A user's open transaction may hold its key, and a handler may wait for a connection."""
+        simple = isinstance(job.when, Once) and job.on_conflict == "refuse" and not job.needs and len(job.args) <= LARGE
+        return simple and (job.plain or self._shares_keys) and CURRENT.get() is None
+
+    @cached_property
+    def _shares_keys(self) -> bool:
+        return not lacks(self._store, LockWaits)
+
+    def first_try(self, job: NewJob) -> Plan[list[JobRef]]:
+        """Tries once to store a job. After Unreachable, the caller repeats the submit alone."""
+        me = _Sender(job)
+        batch = yield from self._turn(me)
+        if batch:
+            yield from self._lead(batch)
+        else:
+            deadline = time.monotonic() + self._seconds + 1
+            while not me.served and (left := deadline - time.monotonic()) > 0:
+                yield Nap(left, me.alarm)
+        if not me.served:  # the event loop of the leader is blocked
+            raise _unknown(still_waiting())
+        if isinstance(me.answer, RotaError):
+            raise copy(me.answer) from me.answer.__cause__
+        refs: list[JobRef] = [me.answer] if me.answer else (yield all_or_none(submit_jobs(self._store, [job])))
+        return refs
+
+    def _turn(self, me: _Sender) -> Plan[list[_Sender]]:
+        """Returns the senders that this one has to lead, or none if another one has taken its job."""
+        try:
+            with self._lock:
+                self._waiting.append(me)
+                leader = self._leader = self._leader or me
+            if leader is not me:
+                yield Nap(SHARE_SECONDS, me.alarm)  # then it replaces the leader, which may be waiting for a lock
+            with self._lock:
+                if me not in self._waiting:
+                    return []
+                self._waiting.remove(me)
+                half = min((len(self._waiting) + self._last_size) // 2, BATCH - 1)
+                others, self._waiting, self._leader = self._waiting[:half], self._waiting[half:], me
+                return [me, *others]
+        except BaseException:
+            with self._lock:
+                self._waiting = [each for each in self._waiting if each is not me]
+            self._pass_on(me, self._last_size)
+            raise
+
+    def _lead(self, batch: list[_Sender]) -> Plan[None]:
+        jobs = [each.job for each in batch]
+        answers: list[Any] = [_unknown(Unreachable("the sender that was storing this job was interrupted"))] * len(jobs)
+        try:
+            submit = submit_jobs(self._store, jobs)
+            if len(jobs) == 1:
+                submit = all_or_none(submit)  # type: ignore[assignment]
+            elif not all(job.plain for job in jobs):
+                submit = self._store.without_lock_waits(submit)
+            answers = yield submit
+        except RotaError as error:  # unless the store is away, the error may be about only one of the jobs
+            answers = [error if isinstance(error, Unreachable) or len(jobs) == 1 else None] * len(jobs)
+        finally:
+            self._pass_on(batch[0], len(batch))
+            for each, answer in zip(batch, answers, strict=True):
+                each.answer, each.served = answer, True
+            for each in batch[1:]:
+                each.alarm.ring()
+
+    def _pass_on(self, leader: _Sender, size: int) -> None:
+        with self._lock:
+            if self._leader is leader:
+                self._leader, self._last_size = next(iter(self._waiting), None), size
+                if self._leader is not None:
+                    self._leader.alarm.ring()
+
+
+def _unknown(error: Unreachable) -> Unreachable:
+    error.unknown = True
+    return error
