@@ -93,16 +93,15 @@ def submitting(
     job may share its commit with those of other threads or tasks.
     """
     refs: list[JobRef] = []
-    batches = in_batches(jobs)
     if connection is None:
-        for batch in batches:
+        for batch in in_batches(jobs):
             refs += yield from surely(
                 lambda repeated, batch=batch: all_or_none(submit_jobs(store, batch, repeated=repeated)),  # type: ignore[misc]
                 _how_to_repeat(batch),
                 shared.first_try(jobs[0]) if shared and len(jobs) == 1 and shared.accepts(jobs[0]) else None,
             )
-    elif batches:
-        refs = yield connection, all_or_none(*(submit_jobs(store, batch, own_transaction=False) for batch in batches))
+    elif jobs:
+        refs = yield connection, all_or_none(submit_jobs(store, jobs, own_transaction=False))
     return [ref.typed(job.returns) for ref, job in zip(refs, jobs, strict=True)]
 
 

@@ -284,6 +284,14 @@ class Starts(Protocol):
         raise UsageError(_NO_STARTS)
 
 
+class KeyOrder(Protocol):
+    """Without this, two large submits that have the same keys in different orders can deadlock."""
+
+    def reserve_keys(self, jobs: Sequence[NewJob]) -> Steps[None]:
+        """Locks the keys of these jobs, whether they are in use or not, in the order in which every submit locks keys."""
+        yield from ()
+
+
 class LockWaits(Protocol):
     """Without this, a client stores each job that has a key in a commit of its own."""
 
@@ -410,6 +418,7 @@ class Capabilities(
     MemberFigures,
     Mailboxes,
     Starts,
+    KeyOrder,
     LockWaits,
     SideEffects,
     Events,

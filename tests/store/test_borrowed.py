@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
+import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 
 import psycopg
@@ -13,6 +15,7 @@ from rota import App, AsyncClient, Client, Submission, after, every
 from rota.sched.base.errors import Conflict, Unreachable, UsageError
 from rota.sched.base.ids import RunKey
 from rota.sched.model.attempts import End
+from rota.sched.store.common import submit as common_submit
 from rota.sched.store.common.submit import BATCH
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
@@ -324,3 +327,56 @@ async def test_a_replace_creates_a_missing_day_of_history(place, client, asyncio
                 client.submit(send.call(2), key="k", on_conflict="replace", connection=connection)
     assert place.sql(f"select outcome from rota.history where job_id = '{old.id}'") == ["cancelled"]
     assert place.house.stored() == 1
+
+
+def shared_keys(kind, order):
+    """Jobs whose keys or names no single statement can lock."""
+    if kind == "members":
+        first, *rest = [Submission(send.call(n), key=f"k{n}") for n in order]
+        return [Submission(first.call, key=first.key), Submission(send.call(), needs=rest)]
+    if kind == "names":
+        return [Submission(send.call(n), every("1h"), name=f"n{n}") for n in order]
+    return [Submission(send.call(n), key=f"k{n}", on_conflict=kind) for n in order]
+
+
+@on_servers
+@pytest.mark.parametrize("kind", ["refuse", "keep", "members", "names"])
+def test_submits_with_the_same_keys_in_opposite_orders_do_not_deadlock(place, client, monkeypatch, kind):
+    """Each transaction pauses after its first batch, unless it has to wait for the other one before that."""
+    monkeypatch.setattr(common_submit, "BATCH", 1)
+    client.submit(send.call())
+    both, real = threading.Barrier(2), place.store.submit
+
+    def pausing(jobs, **how):
+        def steps():
+            answers = yield from real(jobs, **how).steps()
+            with suppress(threading.BrokenBarrierError):
+                both.wait(0.5)
+            return answers
+
+        return real(jobs, **how).with_steps(steps)
+
+    def submit(order):
+        with engine_of(place.url, isolation_level="READ COMMITTED").begin() as connection:
+            return client.submit_many(shared_keys(kind, order), connection=connection)
+
+    monkeypatch.setattr(place.store, "submit", pausing)
+    with ThreadPoolExecutor(2) as threads:
+        up, down = threads.map(submit, [(1, 2), (2, 1)])
+    assert [client.get(each[0]).job["args"] for each in (up, down)] == [{"n": 1}, {"n": 2}]
+    assert place.house.stored() == (5 if kind == "members" else 3)
+
+
+@on(POSTGRES)
+@pytest.mark.parametrize("how", ["refuse", "keep", "replace"])
+@pytest.mark.parametrize("count", [1, 2])
+def test_new_keys_do_not_conflict_under_serializable(place, client, how, count):
+    client.submit(send.call(), key="old")
+    engine = engine_of(place.url, isolation_level="SERIALIZABLE")
+    with engine.connect() as a, engine.connect() as b, engine.connect() as c:
+        for turn, (n, connection) in itertools.product(range(2), enumerate((a, b, c))):
+            jobs = [Submission(send.call(), key=f"{turn} {n} {k}", on_conflict=how) for k in range(count)]
+            client.submit_many(jobs, connection=connection)
+        for connection in (a, b, c):
+            connection.commit()
+    assert place.house.stored() == 1 + 6 * count

@@ -14,18 +14,20 @@ from typing import TYPE_CHECKING, Any
 
 import psycopg
 import pytest
-from rota import Limit
+from rota import Client, Limit
 from rota.sched.broker.messages import Publish
 from rota.sched.broker.work import decode
 from rota.sched.member.stats import Stats
 from rota.sched.model.edits import Pause, Resume, Update
+from rota.sched.model.job import Call
+from rota.sched.model.names import HandlerRow
 from rota.sched.scheduler.dispatch import Dispatcher
 from rota.sched.scheduler.queue_depths import Depths
 from rota.sched.store import open_store
 from rota.sched.store.conformance.limits import _Gate
 from rota.sched.store.postgres.connections.link import drive
 from rota.sched.store.postgres.fragments import HELD, SLOT_NOTE, WAKE_CHANNEL
-from rota.sched.store.postgres.jobs import pacing
+from rota.sched.store.postgres.jobs import notifications, pacing
 from rota.sched.store.postgres.jobs.lanes import TRAIL, LaneBook
 from rota.sched.store.postgres.jobs.notifications import _hear
 from rota.sched.store.values import NewMember
@@ -441,3 +443,64 @@ async def test_a_sweep_of_another_scheduler_wakes_a_sleeping_one(house, store_ur
         await asyncio.sleep(0.5)  # lets the polls of its start pass
         assert house.run(house.store.sweep(30.0, [], 120.0)).requeued == 1
         await watch.until_found(begun.key.job_id)
+
+
+def in_transaction(house, connection, job=None):
+    job = job or house.job()
+    drive(connection, house.store.submit([job], own_transaction=False).steps())
+    return job
+
+
+def test_of_transactions_that_commit_together_only_one_notifies(house, store_url, other):
+    """The others do not wait for the lock of NOTIFY. The first one stands still just after the start of its commit."""
+    house.submit()
+    with psycopg.connect(store_url, autocommit=True) as ear, psycopg.connect(store_url) as second:
+        ear.execute(f"listen {WAKE_CHANNEL}")
+        due = [in_transaction(house, second).id]
+        other.execute(
+            "select rota.notify_at_commit(floor(extract(epoch from now()) - n)::text) from generate_series(0, 10) n"
+        )
+        other.execute("set constraints all immediate")
+        second.commit()
+        assert heard(ear, house) == []
+        other.commit()
+        assert len(heard(ear, house)) == 11
+        in_transaction(house, second, house.job(when=Once(after=60)))
+        second.commit()
+        assert heard(ear, house) == []
+    assert house.sql("select count(*) from rota.job where id = any(%s::uuid[])", due) == [(1,)]
+    assert house.sql("select count(*) from rota.notice") == [(0,)]
+
+
+async def test_a_scheduler_looks_again_for_a_commit_that_did_not_notify(house, store_url, other, monkeypatch):
+    house.submit()
+    monkeypatch.setattr(pacing, "POLL_SECONDS", 1000.0)
+    monkeypatch.setattr(pacing, "MAX_PAUSE", 1000.0)
+    monkeypatch.setattr(notifications, "ECHO_SECONDS", (0.3,) * 100)
+    async with watching(house, store_url) as watch:
+        await watch.until_asleep()
+        first = in_transaction(house, other)
+        other.commit()
+        await watch.until_found(first.id)
+        await watch.until_asleep()
+        other.execute("set local session_replication_role = replica")  # no trigger fires
+        second = in_transaction(house, other)
+        other.commit()
+        await watch.until_found(second.id)
+
+
+@pytest.mark.parametrize("change", ["submit", "needs", "update", "sql"])
+def test_a_transaction_that_is_prepared_sends_no_notification(house, store_url, other, change):
+    """Postgres checks that before it finds that the test's server allows no prepared transactions."""
+    house.run(house.store.announce([HandlerRow("send", "shop", "mail", {}, {})], ["mail"]))
+    with closing(Client(house.store)) as client:
+        job = client.submit(call := Call("send", {}, "mail"), Once(after=60))
+        other.tpc_begin("own")
+        if change == "sql":
+            other.execute("select rota.submit('send')")
+        elif change == "update":
+            client.update(job, Once(), connection=other)
+        else:
+            client.submit(call, needs=[call] if change == "needs" else None, connection=other)
+    with pytest.raises(psycopg.NotSupportedError, match="prepared transactions are disabled"):
+        other.tpc_prepare()

@@ -202,12 +202,13 @@ class RunContext:
                 f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
-        submits = [submit_jobs(self._pools.store, batch, own_transaction=own) for batch in in_batches(jobs)]
-        atomic = own or (len(jobs) < 2 and not any(job.needs for job in jobs))
-        for txn in map(all_or_none, submits) if atomic else [undone_if_refused(all_or_none(*submits))]:
+        store = self._pools.store
+        for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
+            txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
             if block is None:
                 refs += yield from self._request(self._fenced(txn), awaited=awaited)
             else:
+                txn = undone_if_refused(txn) if len(jobs) > 1 or jobs[0].needs else txn
                 refs += yield block.arun(txn) if awaited else block.run(txn)
         return refs
 

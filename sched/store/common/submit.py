@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 from rota.sched.base.errors import Refused
@@ -24,19 +25,41 @@ BATCH = 1000
 def submit_jobs(
     store: Store, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Transaction[list[JobRef | Refused]]:
-    """`Requests.submit` for any jobs. Only those that have members, or are added as members, pass the code of `needs`."""
+    """`Requests.submit` for any number of any jobs, in one transaction.
+
+    Each statement locks its keys and names in one order. That order has to hold across the statements, too, or two submits deadlock.
+    """
+    how, ordered = {"repeated": repeated, "own_transaction": own_transaction}, _names_in_order(jobs)
     if any(job.needs or job.joins for job in jobs):
         from rota.sched.store.common.needs.submit import keeping_needs, with_members
 
-        submit = with_members(keeping_needs(store), jobs, repeated=repeated, own_transaction=own_transaction)
+        submits = [with_members(keeping_needs(store), ordered, **how)]  # it makes its own batches
+        everyone: Sequence[NewJob] = [each for job in jobs for each in job.family]
+    elif len(jobs) < 2 and not FEATURES:
+        return store.submit(jobs, **how)
     else:
-        submit = store.submit(jobs, repeated=repeated, own_transaction=own_transaction)
+        submits, everyone = [store.submit(batch, **how) for batch in in_batches(ordered) or [jobs]], jobs
+    keyed = [job for job in everyone if job.key is not None]
+    at_once = len(submits) == 1 and everyone is jobs and all(job.on_conflict == "refuse" for job in keyed)
 
-    def checked() -> Steps[list[JobRef | Refused]]:
-        yield from refuse_new_features(store, [each for job in jobs for each in job.family])
-        return (yield from submit.steps())
+    def steps() -> Steps[list[JobRef | Refused]]:
+        yield from refuse_new_features(store, everyone)
+        if len(keyed) > 1 and not at_once:
+            yield from store.reserve_keys(keyed)
+        answers: list[JobRef | Refused] = []
+        for submit in submits:
+            answers += yield from submit.steps()
+        if ordered is jobs:
+            return answers
+        by_id = {job.id: answer for job, answer in zip(ordered, answers, strict=True)}
+        return [by_id[job.id] for job in jobs]
 
-    return submit.with_steps(checked) if FEATURES else submit
+    return replace(submits[0], steps=steps, single=submits[0].single and len(submits) == 1)
+
+
+def _names_in_order(jobs: Sequence[NewJob]) -> Sequence[NewJob]:
+    """Puts the schedules that have names last, sorted by them."""
+    return sorted(jobs, key=lambda job: job.name or "") if any(job.name for job in jobs) else jobs
 
 
 def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
@@ -46,19 +69,18 @@ def in_batches(jobs: Sequence[NewJob]) -> list[Sequence[NewJob]]:
     return divided(jobs, BATCH, lambda job: sum(weight(each.args) for each in job.family))
 
 
-def all_or_none(*submits: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:
+def all_or_none(submit: Transaction[list[JobRef | Refused]]) -> Transaction[list[JobRef]]:
     """Returns a submit that stores either all jobs or none. If the store rejects a job, it raises the reason."""
 
     def steps() -> Steps[list[JobRef]]:
         refs = []
-        for submit in submits:
-            for answer in (yield from submit.steps()):
-                if isinstance(answer, Refused):
-                    raise answer
-                refs.append(answer)
+        for answer in (yield from submit.steps()):
+            if isinstance(answer, Refused):
+                raise answer
+            refs.append(answer)
         return refs
 
-    return submits[0].with_steps(steps)
+    return submit.with_steps(steps)
 
 
 def undone_if_refused(txn: Transaction[T]) -> Transaction[T]:

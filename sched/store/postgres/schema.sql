@@ -651,6 +651,47 @@ when (case when pg_try_advisory_lock(1919906913, uuid_hash(new.job_id)) then not
 execute function rota.tell_end();
 
 
+-- WAKING THE SCHEDULERS
+
+-- NOTIFY holds one lock of the server until the commit is durable, and forbids PREPARE TRANSACTION. So statements that may run in a
+-- user's transaction call notify_at_commit, and a deferred trigger decides at the commit (docs/decisions/0018).
+create unlogged table rota.notice (         -- always empty: its rows only start the trigger
+  note text not null                        -- a notification for the schedulers. A number is the second in which a job is due
+) with (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0, vacuum_truncate = false);
+
+create function rota.send_notice() returns trigger language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+declare
+  moment constant bigint := floor(extract(epoch from clock_timestamp()));
+  due constant bigint := substring(new.note from '^[0-9]+$');
+begin
+  if current_query() ~* '(^|;|\*/)\s*prepare\s+transaction' or due > moment + 5 then
+    return null;  -- a poll finds the job
+  elsif due is null or due < moment - 20 then
+    perform pg_notify('rota_wake', new.note);
+  elsif pg_try_advisory_xact_lock(1919906914, (least(due, moment) % 60)::int) then  -- or another commit is just sending the same
+    perform pg_notify('rota_wake', least(due, moment)::text);
+  end if;
+  return null;
+end $$;
+
+revoke execute on function rota.send_notice from public;
+
+create constraint trigger send_notice after insert on rota.notice deferrable initially deferred
+for each row execute function rota.send_notice();
+
+-- Under SERIALIZABLE, a sequential scan would conflict with every other call.
+create function rota.notify_at_commit(note text) returns void language plpgsql strict security definer
+set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_tidscan = on as $$
+declare
+  place tid;
+begin
+  insert into rota.notice values (note) returning ctid into place;
+  delete from rota.notice where ctid = place;
+end $$;
+
+grant execute on function rota.notify_at_commit to public;
+
+
 -- SUBMITS FROM SQL
 
 -- Submits jobs from SQL: from triggers, psql and programs in other languages (docs/guides/submitting.md). The functions run with the
@@ -762,7 +803,7 @@ begin
   insert into rota.job (id, part, queue, next_run_at, scheduled_for, handler, tenant, args, created_at)
   values (job, get_byte(uuid_send(job), 15) & 63, target, greatest(due, moment), due, short_name, submit.tenant, submit.args, moment);
   -- A claim may have passed this time before the caller commits. The schedulers then read again from there.
-  perform pg_notify('rota_wake', floor(extract(epoch from greatest(due, moment)))::bigint::text);
+  perform rota.notify_at_commit(floor(extract(epoch from greatest(due, moment)))::bigint::text);
   return job;
 end $$;
 
@@ -814,7 +855,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0501');
+insert into rota.migration values ('0502');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

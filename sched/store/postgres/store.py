@@ -109,6 +109,7 @@ class PostgresStore(Base):
 
     dialect = "postgresql"
 
+    reserve_keys = staticmethod(submit.reserve_keys)
     submit = submit.submit
 
     with_edges = staticmethod(needs.with_edges)

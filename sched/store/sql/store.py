@@ -92,6 +92,7 @@ class SqlStore(Base):
     durable = True
     """Whether a commit in SQLite survives a power failure. Only tests turn this off."""
 
+    reserve_keys = submit.reserve_keys
     submit = submit.submit
 
     with_edges = staticmethod(needs.with_edges)

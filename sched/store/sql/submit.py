@@ -38,13 +38,20 @@ def submit(
 ) -> Steps[list[JobRef | Refused]]:
     borrowed = not own_transaction and store.dialect in MYSQL
     if borrowed:
-        yield from gap_locks.reserve_keys({key for job in jobs if (key := key_of(job))})
+        yield from reserve_keys(store, jobs)
     if all(job.on_conflict == "refuse" for job in jobs):
         return (yield from _submit(store, jobs, repeated=repeated, borrowed=borrowed))
     answers: list[JobRef | Refused] = []
     for job in jobs:  # one by one, because a job can replace an earlier one of the batch
         answers += [(yield from _take_key(store, job, repeated=repeated, borrowed=borrowed))]
     return answers
+
+
+def reserve_keys(store: Base, jobs: Sequence[NewJob]) -> Steps[None]:
+    """A name gets such a lock, too, so that the second of two callers finds the job of the first. SQLite has only one writer."""
+    if store.dialect in MYSQL:
+        names = {t.key_id(job.name, "names of schedules") for job in jobs if job.name}
+        yield from gap_locks.reserve_keys(names | {key for job in jobs if (key := key_of(job))})
 
 
 def _take_key(store: Base, job: NewJob, *, repeated: bool, borrowed: bool) -> Steps[JobRef | Refused]:

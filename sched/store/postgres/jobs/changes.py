@@ -59,7 +59,7 @@ noted as (
   select %(id)s, scheduled_for, %(reason)s from (select scheduled_for from seen where spared union select scheduled_for from locked where runs) x
   on conflict do nothing
 ),
-notified as (select pg_notify('{WAKE_CHANNEL}', '{CANCEL_NOTE}' || %(id)s) where exists (select from stopping))
+notified as (select rota.notify_at_commit('{CANCEL_NOTE}' || %(id)s) where exists (select from stopping))
 select (select count(*) from past), (select count(*) from stopping) + 0 * (select count(*) from notified),
   (select count(*) from seen where spared) + (select count(*) from locked where runs)
 """
@@ -125,13 +125,13 @@ where job_id = %(id)s and scheduled_for = any(%(ticks)s::timestamptz[])
 # while their rows were locked.
 _LATE = "j.next_run_at < clock_timestamp() - interval '1 s'"
 WAKE = f"""
-select count(pg_notify('{WAKE_CHANNEL}', {late("j.next_run_at", _LATE)})) from rota.job j
+select count(rota.notify_at_commit({late("j.next_run_at", _LATE)})) from rota.job j
 where j.id = %(id)s and (%(at_once)s or {sleeps_past("j.next_run_at")} or (not j.paused and {_LATE}))
 """
 
 # Claims may have passed the job's time, and that of the runs which the change has added, when a caller's transaction commits.
 WAKE_AT_COMMIT = f"""
-select pg_notify('{WAKE_CHANNEL}', {late("least(next_run_at, now())", "true")}) from rota.job where id = %(id)s
+select rota.notify_at_commit({late("least(next_run_at, now())", "true")}) from rota.job where id = %(id)s
 """
 
 _PAUSE = f"clock_timestamp(), paused, paused_by, {tick('paused_at')}, paused_reason"
@@ -178,7 +178,7 @@ def hasten(job_id: str, begun: Mapping[str, str | None]) -> Steps[list[str]]:
     ticks = [at for at, begun_at in locked if begun_at == begun[at]]
     if ticks:
         yield Query(HASTEN, {"id": job_id, "ticks": ticks})
-        yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")
+        yield Query(f"notify {WAKE_CHANNEL}")
     return ticks
 
 
@@ -202,4 +202,4 @@ def lock_pause(name: str, *, queue: bool) -> Steps[tuple[datetime, Paused] | Non
 def write_pause(name: str, state: Paused, *, queue: bool) -> Steps[None]:
     yield Query(PAUSE_QUEUE if queue else PAUSE_JOB, {"id": name, **state._asdict()})
     if queue and not state.paused:
-        yield Query(f"select pg_notify('{WAKE_CHANNEL}', '')")
+        yield Query(f"notify {WAKE_CHANNEL}")

@@ -12,7 +12,6 @@ from rota.sched.store.postgres.fragments import (
     RESULT_MAY_COME,
     SAME_JOB,
     UNFINISHED,
-    WAKE_CHANNEL,
     array,
     late,
     quoted,
@@ -56,7 +55,7 @@ from unnest(%s::uuid[], %s::int[], %s::uuid[], %s::boolean[], %s::boolean[], %s:
   x(waiter, place, member, regardless, own, leaf)
 on conflict do nothing
 """
-TELL = f"select count(pg_notify('{WAKE_CHANNEL}', '{NEEDS_NOTE}' || ids)) from unnest(%s::text[]) x(ids)"
+TELL = f"select count(rota.notify_at_commit('{NEEDS_NOTE}' || ids)) from unnest(%s::text[]) x(ids)"
 
 # Once a schedule has ended, only the number of its runs tells it from a job that ran once.
 UNFIT = f"""
@@ -162,7 +161,7 @@ with due as (
   update rota.job j set needs = null, next_run_at = greatest(j.scheduled_for, clock_timestamp())
   from {_IDS} where {SAME_JOB} returning j.next_run_at
 )
-select pg_notify('{WAKE_CHANNEL}', {late("min(next_run_at)", "true")}) from due
+select rota.notify_at_commit({late("min(next_run_at)", "true")}) from due
 """
 
 GIVE_UP = f"""

@@ -18,7 +18,7 @@ from rota.sched.store.postgres.fragments import CANCEL_NOTE, NEEDS_NOTE, SLOT_NO
 from rota.sched.store.protocol import PATIENCE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from rota.sched.store.postgres.connections.link import AsyncLink
     from rota.sched.store.postgres.jobs.base import Base
@@ -27,6 +27,8 @@ log = logging.getLogger(__name__)
 
 PROBE_SECONDS = 0.12
 """Behind a pooler, the pause between two looks for commits."""
+ECHO_SECONDS = (0.02, 0.08, 0.3)
+"""Of users' transactions that commit at the same time, only one notifies. Schedulers look for the others after these pauses."""
 
 
 async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str], None]) -> None:
@@ -35,11 +37,17 @@ async def listen(store: Base, wake: Callable[[], None], cancelled: Callable[[str
         if now:
             _hear(store, "0", wake, cancelled)  # earlier notifications were missed
 
+    def heard(note: str, pauses: Sequence[float] = ECHO_SECONDS) -> None:
+        _hear(store, note, wake, cancelled)
+        if former := echoes.pop(note, None):
+            former.cancel()
+        if pauses and note.isdecimal():
+            echoes[note] = asyncio.get_running_loop().call_later(pauses[0], heard, note, pauses[1:])
+
+    echoes: dict[str, asyncio.TimerHandle] = {}
     link = store.async_link("listen")
     while True:
-        await store.listener.listen(
-            Subscription([WAKE_CHANNEL], lambda note: _hear(store, note, wake, cancelled), hearing)
-        )
+        await store.listener.listen(Subscription([WAKE_CHANNEL], heard, hearing))
         log.info("the store is behind a pooler, so schedulers get no notifications, and poll for due jobs")
         try:
             await _follow_commits(store, link, wake)

@@ -23,7 +23,16 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
 _OF_KEY = "where scope = %s and key = %s"
-LOCK_KEY = f"select job_id::text from rota.key {_OF_KEY} and until > 'epoch' for update"
+# Under SERIALIZABLE, the search for a missing key would conflict with all who store a key near it. An insert conflicts with none.
+LOCK_KEY = """
+with free as (
+  insert into rota.key as k (scope, key, job_id, request, until)
+  select %(scope)s, %(key)s, %(id)s::uuid, '', 'epoch' where current_setting('transaction_isolation') = 'serializable'
+  on conflict (scope, key) do update set until = k.until where k.until = 'epoch' returning true
+)
+select job_id::text from rota.key
+where scope = %(scope)s and key = %(key)s and until > 'epoch' and not exists (select from free) for update
+"""
 FREE_KEY = f"update rota.key set until = 'epoch' {_OF_KEY}"
 IS_THERE = """
 select exists (select from rota.job where id = %(id)s) or exists (select from rota.run where job_id = %(id)s)
@@ -99,7 +108,7 @@ def drop_stopped(jobs: Collection[str]) -> Steps[list[RunKey]]:
 
 
 def lock_key(job: NewJob) -> Steps[str | None]:
-    rows = yield Query(LOCK_KEY, [job.scope, job.key])
+    rows = yield Query(LOCK_KEY, {"scope": job.scope, "key": job.key, "id": job.id})
     return rows[0][0] if rows else None
 
 

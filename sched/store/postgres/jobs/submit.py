@@ -73,6 +73,12 @@ KEYED = f"""keyed as (
   returning scope, key, job_id
 ),
 """
+# A missing key gets a row that has expired. `where false` locks a row without changing it.
+RESERVE_KEYS = """
+insert into rota.key as k (scope, key, job_id, request, until)
+select *, '', 'epoch' from unnest(%s::text[], %s::text[], %s::uuid[]) order by 1, 2
+on conflict (scope, key) do update set until = k.until where false
+"""
 NEW_QUEUES = """known as (
   insert into rota.queue (name)
   select distinct queue from input i where not exists (select from rota.queue q where q.name = i.queue) order by queue
@@ -93,11 +99,12 @@ def _given(*, keyed: bool, recurring: bool) -> dict[str, str]:
 def _wake(at: str, *, always: bool) -> str:
     """SQL that notifies the schedulers of a job that is due `at`.
 
-    Without `always`, it does so only if they would sleep past that time, because NOTIFY locks the whole database at commit.
+    With `always`, the caller commits, and `rota.send_notice` decides then. Otherwise it notifies only if they would sleep past that
+    time, because NOTIFY locks the whole database at commit.
     `always` is no parameter of the statement: a plan for its value would look cheaper, so Postgres would plan every submit again.
     """
     if always:
-        return f"case when {at} is not null then pg_notify('{WAKE_CHANNEL}', {late(at, 'true')}) end"
+        return f"rota.notify_at_commit({late(at, 'true')})"
     return f"case when {sleeps_past(at)} then pg_notify('{WAKE_CHANNEL}', '') end"
 
 
@@ -159,7 +166,7 @@ with input as materialized (
     {", i.schedule, i.name, i.zone_data, case when i.name is not null then i.request end, (i.schedule ->> 'max_runs')::int" if recurring else ""}
   from input i
   {"where i.key is null or exists (select from keyed k where k.job_id = i.id)" if keyed else ""}
-  order by {"i.name, " if recurring else ""}i.id
+  order by {'i.name collate "C", ' if recurring else ""}i.id
   on conflict do nothing
   returning id, next_run_at
 )
@@ -197,7 +204,7 @@ where j.id = x.id and j.schedule is null and (
 def submit(
     store: Base, jobs: Sequence[NewJob], *, repeated: bool = False, own_transaction: bool = True
 ) -> Transaction[list[JobRef | Refused]]:
-    """If the caller commits later, the submit always wakes a scheduler, and reports the due time from which to read."""
+    """If the caller commits later, that commit wakes the schedulers, and reports the due time from which to read."""
     # A single job, and jobs that nothing can conflict with, need only one statement, so they need no transaction block.
     alone = len(jobs) == 1 and jobs[0].on_conflict == "refuse"
     single = own_transaction and not repeated and (alone or all(job.plain for job in jobs))
@@ -244,6 +251,12 @@ def _submit(store: Base, jobs: Sequence[NewJob], *, repeated: bool, always_wake:
     if repeated:
         yield Query(UNDO_REPEATED, {"ids": [job.id for job in jobs]})
     return [answers[job.id] for job in jobs]
+
+
+def reserve_keys(jobs: Sequence[NewJob]) -> Steps[None]:
+    ids = {(job.scope, job.key): job.id for job in jobs}
+    scopes, keys = zip(*ids, strict=True)
+    yield Query(RESERVE_KEYS, [quoted(scopes), quoted_or_null(keys), array(ids.values())])
 
 
 def add_queues_apart(store: Base, queues: Iterable[str]) -> Steps[bool]:

@@ -120,7 +120,7 @@ order by 1
 OWN_TABLES = (
     r"job|run|history(_\d{8}|_rest)?|dead|key|queue|limits|access|expected|handler|served|member|duty|store|migration|event|need"
     "|run_checkpoint|run_progress|former_name|applied_schedule|replaced_job|cancelled_run|paused_run|key_runner|former_key|latest_start|regating"
-    "|broker_in_use|broker_message|broker_queue|broker_consumer|mailbox_lease|mailbox_binding|mailbox_letter|run_start"
+    "|broker_in_use|broker_message|broker_queue|broker_consumer|mailbox_lease|mailbox_binding|mailbox_letter|run_start|notice"
 )
 """A pattern for the names of Rota's own tables."""
 
