@@ -26,11 +26,12 @@ class LineFormatter(logging.Formatter):
 
     def fields(self, record: logging.LogRecord) -> dict[str, str]:
         """Returns the fields of a record, in order."""
+        record.message = record.getMessage()
         found = {
             "at": f"{self.formatTime(record, '%Y-%m-%dT%H:%M:%S')}.{int(record.msecs):03d}Z",
             "level": record.levelname.lower(),
             "logger": record.name.removeprefix("rota."),
-            "message": mask_text(record.getMessage()[: 2 * _LIMIT])[:_LIMIT],
+            "message": mask_text(record.message[: 2 * _LIMIT])[:_LIMIT],
         }
         if (ctx := current_run()) is not None:
             found |= {"run": ctx.idempotency_key, "handler": ctx.handler}

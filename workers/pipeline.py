@@ -304,7 +304,7 @@ class Pipeline:
         self.stats.trends.ran([each[0].run.handler for each in ended], [each[0].took for each in ended])
 
     def _pass_on(self, attempt: Attempt, end: End, error: BaseException | None) -> None:
-        failure_log.log_attempt(attempt, end)
+        failure_log.log_attempt(attempt, end := attempt.logged(end))
         attempt.result = None
         if has_failed(end, error) and not attempt.dropped:
             self.stats.trends.failed(attempt.run.handler, dead=end.dies)

@@ -54,6 +54,7 @@ from rota.workers.processes.locks import Locks
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory, why_worn
 from rota.workers.processes.worker_processes import State
+from rota.workers.running import log_capture
 from rota.workers.running.blocked_loop import WorkerHeartbeat
 from rota.workers.running.context import RunContext
 from rota.workers.running.executor import PATIENCE, Executor
@@ -217,6 +218,7 @@ class Worker:
     async def run(self, stop: asyncio.Event) -> int:
         """Runs one membership after the other, until `stop` is set. Returns the exit code."""
         separate_forks()
+        log_capture.keep(self._settings.attempt_log)
         asyncio.get_running_loop().set_default_executor(run_threads.Threads())
         if self._parent is not None and (self._settings.metrics or self._settings.replaces_processes):
             loop = asyncio.get_running_loop()

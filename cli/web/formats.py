@@ -192,6 +192,7 @@ _ALL: dict[str, Callable[..., Any]] = {
     "local": local,
     "moment": moment,
     "overdue": overdue_text,
+    "log_line": rows.log_line,
     "percent": lambda part: f"{part:.0%}",
     "plain": plain,
     "policies": rows.policies,

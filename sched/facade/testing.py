@@ -44,14 +44,14 @@ from rota.sched.client.client import Client
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
-from rota.sched.scheduler.simulated import SimulatedScheduler
+from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
 from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools
-from rota.workers.running import failure_log
+from rota.workers.running import failure_log, log_capture
 from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
 from rota.workers.runtime import event_loop
@@ -331,6 +331,7 @@ class Sandbox:
 
     def _call(self, attempt: Attempt) -> tuple[Any, BaseException | None]:
         """Calls a handler with a copy of the context variables of the test and of the worker's hooks."""
+        log_capture.keep(DEFAULTS.attempt_log)
         variables = copy_context()
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)

@@ -98,6 +98,8 @@ class Settings:
     """Ended runs are deleted this long after the end of their day (UTC)."""
     log_level: str = "info"
     """`debug`, `info`, `warning` or `error`, in any letter case."""
+    attempt_log: int = 16_000
+    """Size of the log that the store keeps with the error of a failed attempt, from `4kB` to `256kB`. `0` or `off` keeps none."""
     metrics: str = ""
     """Address at which a scheduler or worker serves metrics and its health, such as `127.0.0.1:9464`. Default: nowhere."""
     web: str = "127.0.0.1:7682"
@@ -130,6 +132,7 @@ class Settings:
             object.__setattr__(self, name, _number(name, getattr(self, name), low, high))
         object.__setattr__(self, "max_memory", _memory(self.max_memory))
         object.__setattr__(self, "max_args", checked_limit(self.max_args))
+        object.__setattr__(self, "attempt_log", _log_size(self.attempt_log))
         for name in ("web_operators", "web_names"):
             object.__setattr__(self, name, _names(getattr(self, name)))
         object.__setattr__(self, "web_prefix", path_prefix(self.web_prefix, "ROTA_WEB_PREFIX"))
@@ -276,6 +279,13 @@ def _memory(value: object) -> int:
     raise UsageError(
         f"ROTA_MAX_MEMORY is {quoted(value)}: give 10MB or more with a unit, such as 500MB or 2GiB, or 0 for no limit"
     )
+
+
+def _log_size(value: object) -> int:
+    size = 0 if str(value).strip().lower() in {"off", "false"} else parse_size(value)
+    if size is not None and (size == 0 or 4000 <= size <= 256 * 1024):
+        return size
+    raise UsageError(f"ROTA_ATTEMPT_LOG is {quoted(value)}: give a size from 4kB to 256kB, or off")
 
 
 def _number(name: str, value: object, low: int, high: int) -> int:

@@ -169,6 +169,8 @@ class Death(NamedTuple):
 
 KEPT = 20
 """The most errors that a run keeps. Beyond that, each new error replaces the second oldest."""
+LOG = "log"
+"""The key of an attempt's log in its error. When an error with a log comes, only the first and the latest of the others keep theirs."""
 
 
 def entry(attempt: int, kind: str, message: str, **more: str) -> str:
@@ -188,6 +190,8 @@ def with_error(errors: str | None, error: str | None, now: str) -> str | None:
         del kept[-1]
     if len(kept) >= KEPT:
         del kept[1]
+    for each in kept[1:-1] if LOG in new else ():
+        each.pop(LOG, None)
     return json.dumps([*kept, {**new, "at": now}], ensure_ascii=False)
 
 

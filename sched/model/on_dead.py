@@ -7,13 +7,14 @@ SQL, and `conformance/on_dead.py` compares the stores.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.durations import rfc3339
 from rota.sched.base.ids import new_job_id
 from rota.sched.base.tracing import checked
+from rota.sched.model.attempts import LOG
 from rota.sched.model.job import NewJob
 from rota.sched.model.policy import Policy, given
 from rota.sched.timing.schedule import Once
@@ -38,6 +39,7 @@ class DeadRun:
     attempts: the attempts that it has spent.
     redrives: how often it was redriven before this death.
     error_type, error_message, traceback: its last error. None if it has none, as when no worker had its handler.
+    log: the first and the last lines that this attempt has logged, each with `at`, `level`, `logger` and `message`.
     """
 
     job_id: str
@@ -53,6 +55,7 @@ class DeadRun:
     error_type: str | None = None
     error_message: str | None = None
     traceback: str | None = None
+    log: list[dict[str, Any]] = field(default_factory=list)
 
     @property
     def run(self) -> str:
@@ -92,6 +95,7 @@ def job_for(run: Run, rows: Sequence[Announced], *, recovered: bool = False) -> 
         "error_type": error[0].get("type"),
         "error_message": error[0].get("message"),
         "traceback": error[0].get("traceback"),
+        **({"log": error[0][LOG]} if LOG in error[0] else {}),
     }
     dead = f'{{"args":{run.args},{json.dumps(fields, ensure_ascii=False)[1:]}'  # the text keeps each number as it is
     own = Policy(

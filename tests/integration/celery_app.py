@@ -1,5 +1,6 @@
 """A Celery project that knows nothing of Rota but its transport, and a handler of Rota beside it."""
 
+import logging
 import os
 import signal
 import time
@@ -60,6 +61,7 @@ def soft():
 @shared_task(name="shop.hang", base=Noting, bind=True)
 def hang(self):
     """Ends when a file has its id as the name."""
+    logging.getLogger("shop").warning("task %s waits", self.request.id)
     note("began", self.request.id)
     while not (Path(os.environ["FOLDER"]) / self.request.id).exists():
         time.sleep(0.02)
@@ -67,6 +69,7 @@ def hang(self):
 
 @shared_task(name="shop.crash")
 def crash():
+    print("about to crash")
     os.kill(os.getpid(), signal.SIGKILL)
 
 

@@ -244,3 +244,14 @@ def test_rota_dev_runs_tasks_and_takes_commands(store_url, tmp_path, monkeypatch
         project.fleet.until("its line", lambda: "shop.pid()  succeeded" in project.fleet.log_of(dev))
         dev.send_signal(signal.SIGINT)
         assert dev.wait(BOUND) == 0
+
+
+def test_a_task_that_is_killed_keeps_its_log_and_at_its_time_limit_its_stack(project):
+    project.start("celery")
+    late, crashed = shop.hang.apply_async(time_limit=2), shop.crash.delay()
+    assert [project.outcome(each) for each in (late, crashed)] == ["dead"] * 2
+    with Client.open(project.fleet.store) as client:
+        timeout, kill = (client.get(each.id).dead[0]["errors"][-1] for each in (late, crashed))
+    assert [line["message"] for line in timeout["log"]] == [f"task {late.id} waits"]
+    assert timeout["traceback"].splitlines()[1].endswith("in hang")
+    assert [line["message"] for line in kill["log"]] == ["about to crash"]

@@ -33,6 +33,7 @@ nav:
           - docs/guides/operating.md
           - docs/guides/console.md
           - docs/guides/monitoring.md
+          - docs/guides/failures.md
           - docs/guides/dead-runs.md
           - docs/guides/backfill.md
           - docs/guides/needs.md

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import logging
 import time
 
 from rota import App, Context, Limit, Retry
 
 app = App("shop")
+log = logging.getLogger("shop.mail")
 
 
 @app.handler(queue="mail", retry=Retry(attempts=3, base="40m", cap="2h"))
 def send_invoice(invoice_id: int) -> str:
     """Fails for some invoices."""
+    log.info("rendered invoice %s: 2 pages, 48 kB", invoice_id)
     if invoice_id % 10 == 7:
+        log.info("connecting to smtp://billing:hunter2@smtp.example.com:587")
+        log.warning("the server says: 421 too many connections from this address")
         raise TimeoutError("no answer from smtp.example.com after 30 s")
     return f"invoice {invoice_id} sent"
 

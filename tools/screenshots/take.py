@@ -22,7 +22,7 @@ from shop import import_orders, report, send_invoice
 ROOT = Path(__file__).resolve().parents[2]
 SHOTS = {
     "now": ("/", False, 710),
-    "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 612),  # its traceback has a path of this host
+    "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 860),
     "schedules": ("/schedules", True, 680),
     "dead": ("/dead", True, 530),
     "runs": ("/runs", False, 720),
@@ -40,6 +40,7 @@ insert into rota.dead (job_id, scheduled_for, died_at, reason, part, queue, hand
 select gen_random_uuid(), at, at, replace(%(reason)s, '#', n::text), 0, %(queue)s, %(handler)s, '{}', 3, 0, at, at
 from (select n, now() - n * interval '47 s' as at from generate_series(1, %(runs)s::int) n) x
 """
+MOVED = "update rota.run set errors = replace(errors::text, %s, '/srv/shop')::jsonb"
 HOUR = """
 insert into rota.member (kind, state, host, pid, version, ended_at, stats)
 values ('worker', 'left', 'web-2', 1, '0.1.0', now(), %s::jsonb)
@@ -108,11 +109,12 @@ def main() -> None:
             bench.wait("the worker", lambda: bench.value("select count(*) > 0 from rota.handler"))
             fill(bench)
             bench.wait("a failure", lambda: bench.value("select count(*) > 0 from rota.run where state = 'retrying'"))
+            time.sleep(8)  # the members report their figures
+            bench.db.execute(MOVED, [str(Path(__file__).resolve().parent)])
             command = [ROTA, "web", "--json", "--listen", "127.0.0.1:0"]
             console = subprocess.Popen(command, env=bench.env, stdout=subprocess.PIPE, text=True)
             assert console.stdout is not None
             url = json.loads(console.stdout.readline())["url"].rstrip("/")
-            time.sleep(8)  # the members report their figures
             for name, (path, dark, height) in SHOTS.items():
                 with open_chromium(width=1200, height=height, dark=dark) as browser:
                     browser.get(url + path)

@@ -13,6 +13,7 @@ from rota.sched.model.inheritance import Inheritance
 from rota.sched.model.policy import NO_POLICY, Policy
 from rota.sched.model.states import SUSPECT_LOSSES
 from rota.workers.attempts.handover import NOTHING, Pending
+from rota.workers.attempts.log_buffer import LogBuffer, ReadLog, with_log
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -88,6 +89,7 @@ class Attempt:
     unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     unreadable: why this worker cannot read the job's policy. It never runs the job with other rules.
+    log: what its handler has logged. None until there is a line.
     provisional: returns the checkpoint that a block commits in place of the completion, because the run's host has work left after it.
     """
 
@@ -122,6 +124,7 @@ class Attempt:
     unsure: bool = False
     unreadable: str | None = None
     provisional: Callable[[], str] | None = None
+    log: LogBuffer | ReadLog | None = None
 
     def __post_init__(self) -> None:
         if self.run.policy is not None:
@@ -194,3 +197,7 @@ class Attempt:
 
     def end(self, kind: EndKind, *values: Any, **fields: Any) -> End:
         return End(self.run.key, self.run.fence, kind, *values, **fields)
+
+    def logged(self, end: End) -> End:
+        """Returns the end with the attempt's log in its error, if it has both."""
+        return end._replace(error=with_log(end.error, self.log)) if end.error and self.log else end

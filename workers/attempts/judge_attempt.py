@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import traceback
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -18,10 +17,10 @@ from rota.sched.model.limits.gates import StoredLimit
 from rota.sched.model.policy import Retry
 from rota.sched.model.run import pause_without_handler
 from rota.workers.attempts import results
+from rota.workers.attempts.log_buffer import masked
+from rota.workers.attempts.tracebacks import traceback_of
 
 if TYPE_CHECKING:
-    from types import TracebackType
-
     from rota.workers.attempts.attempt import Attempt
 
 OUTAGE = Retry(base=1.0, cap=60.0)
@@ -201,27 +200,17 @@ def describe(attempt: int, error: BaseException, *, trace: str | None = None, af
     trace: the traceback, if the error itself was never raised.
     after_commit: the error came after the handler's transaction had completed the run.
     """
-    lines = (trace or "".join(traceback.format_exception(type(error), error, _own_frames(error))))[
-        -4 * _TRACEBACK_LIMIT :
-    ]
+    footnote = vars(error).get(FOOTNOTE, "")
     entry = {
         **vars(error).get(DETAILS, {}),
         "attempt": attempt,
         "type": _name(error),
         "message": _text(error),
-        "traceback": clean(mask_text(lines) + vars(error).get(FOOTNOTE, ""))[-_TRACEBACK_LIMIT:],
+        "traceback": masked(trace or traceback_of(error), _TRACEBACK_LIMIT - len(footnote)) + footnote,
     }
     if after_commit:
         entry[SPOILED] = True
     return json.dumps(entry, ensure_ascii=False)
-
-
-def _own_frames(error: BaseException) -> TracebackType | None:
-    """The traceback of an error from the handler's first frame on, without those of Rota above it."""
-    trace = error.__traceback__
-    while trace is not None and trace.tb_frame.f_globals.get("__name__", "").startswith("rota."):
-        trace = trace.tb_next
-    return trace or error.__traceback__
 
 
 def _name(error: BaseException) -> str:

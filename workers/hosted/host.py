@@ -137,7 +137,7 @@ def attempt_of(order: Order, handler: Handler[..., Any]) -> Attempt:
 
 
 def end_of(attempt: Attempt, value: Any, error: BaseException | None) -> End:
-    return judge(attempt, value, error, CHANCE.random(), time.monotonic() - attempt.began)
+    return attempt.logged(judge(attempt, value, error, CHANCE.random(), time.monotonic() - attempt.began))
 
 
 def execute(attempt: Attempt) -> End:

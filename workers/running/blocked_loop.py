@@ -69,7 +69,7 @@ class WorkerHeartbeat(Heartbeat):
                 error = describe(attempt.run.attempt, _blocked(cause, seconds), trace=stack())
             elif cause is None and attempt.handler.is_async and not attempt.isolated:
                 continue
-            returns.append(attempt.end("release", error=error, waits=True))
+            returns.append(attempt.logged(attempt.end("release", error=error, waits=True)))
         self._link.run(self._store.settle(returns))
 
 

@@ -249,9 +249,9 @@ class Executor:
         except BaseException as error:  # noqa: BLE001 - as above
             if not (limit and limit.expired()):
                 return attempt, None, error
-            late = attempt.timed_out()
-            late.__cause__ = error.__cause__ or error  # shows where the handler was waiting
-            return attempt, None, late
+            late, raised = attempt.timed_out(), error.__cause__ or error
+            late.__cause__ = None if isinstance(raised, asyncio.CancelledError) else raised
+            return attempt, None, late.with_traceback(raised.__traceback__)  # it shows where the handler was waiting
         finally:
             self._tasks.pop(attempt, None)
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.masks import mask_text
 from rota.sched.handlers.context import REPORTING
+from rota.workers.attempts.tracebacks import STACK, traceback_of
 from rota.workers.runtime import sentry_scopes
 
 if TYPE_CHECKING:
@@ -52,7 +53,9 @@ def log_death(attempt: Attempt, end: End, error: BaseException | None) -> None:
     if not log.isEnabledFor(logging.ERROR) or (attempt.handler.hosted and attempt.started):  # its host has logged it
         return
     if error is not None:
-        text = mask_text("".join(traceback.format_exception(error))[-16_000:])
+        text = mask_text(
+            (traceback_of(error) if STACK in vars(error) else "".join(traceback.format_exception(error)))[-16_000:]
+        )
     else:
         stored = json.loads(end.error or "{}")
         text = stored.get("traceback", "")
@@ -78,12 +81,16 @@ def where_thread(ident: int, below: CodeType) -> TracebackType | None:
 
 def where_task(task: asyncio.Task[Any]) -> TracebackType | None:
     """Returns the coroutines of a waiting task as a traceback."""
+    return _as_traceback(frames_of(task.get_coro()))
+
+
+def frames_of(coroutine: Any) -> list[FrameType]:
+    """The frames of a waiting coroutine, and of those that it awaits."""
     frames: list[FrameType] = []
-    coroutine: Any = task.get_coro()
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
         frames.append(frame)
         coroutine = coroutine.cr_await
-    return _as_traceback(frames)
+    return frames
 
 
 def _as_traceback(frames: list[FrameType]) -> TracebackType | None:

@@ -26,20 +26,26 @@ import socket
 import time
 from dataclasses import dataclass
 from multiprocessing import resource_tracker
+from multiprocessing.connection import Connection
 from typing import TYPE_CHECKING, Any
 
 from rota.sched import watchdog
 from rota.sched.base.errors import RotaError
 from rota.sched.base.stalls import AFTER
 from rota.sched.member.lifecycle import STOP_SIGNALS, Backoff
+from rota.workers.attempts.log_buffer import ReadLog
+from rota.workers.attempts.tracebacks import STACK
 from rota.workers.processes.recycling import why_worn
 from rota.workers.processes.worker_processes import kill_session
 from rota.workers.running.isolated_child import LENGTH, live, order
+from rota.workers.running.last_words import ANSWER_SECONDS, LastWords
+from rota.workers.running.printed_lines import Pipes, write_all
 from rota.workers.runtime import sentry_scopes
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from multiprocessing.process import BaseProcess
+    from traceback import FrameSummary
 
     from rota.sched.member.settings import Settings
     from rota.sched.model.attempts import End
@@ -122,12 +128,17 @@ class Isolated:
             exitcode = await self._end(child, 1.0)
             if child.used and not child.begun:
                 return None
-            raise ProcessDied(exitcode) from None
+            raise child.with_stack(ProcessDied(exitcode)) from None
         except BaseException as error:
-            await self._end(child)
+            try:
+                if isinstance(error, TimeoutError):
+                    await child.ask_for_stack()
+            finally:
+                await self._end(child)
             if isinstance(error, TimeoutError):
-                raise TimeoutError(f"{attempt.timed_out()}: its process was killed") from None
+                raise child.with_stack(TimeoutError(f"{attempt.timed_out()}: its process was killed")) from None
             raise
+        child.release(failed="end" in end and attempt.end(*end["end"]).error is not None)
         child.used = True
         self._offer(child)
         self._replace_if_worn(child, end.get("memory", 0))
@@ -285,15 +296,25 @@ class _Child:
 
     def __init__(self, settings: Settings, prepare: Callable[[], None] | None, metrics: ProcessMetrics | None) -> None:
         self._connection, there = socket.socketpair()
-        with there, metrics.add_child() if metrics else contextlib.nullcontext() as reports:
+        with (
+            there,
+            metrics.add_child() if metrics else contextlib.nullcontext() as reports,
+            contextlib.ExitStack() as ours,
+        ):
+            ours.callback(self._connection.close)
+            self._words = ours.enter_context(contextlib.closing(LastWords(settings.attempt_log)))
+            self._pipes = ours.enter_context(contextlib.closing(Pipes(settings.attempt_log)))
+            output = [Connection(os.dup(self._words.descriptor)), *self._pipes.theirs]
             self._process = mp.get_context("spawn").Process(
-                target=live, args=(settings, there, prepare, reports), name=PROCESS_NAME
+                target=live, args=(settings, there, prepare, reports, output), name=PROCESS_NAME
             )
             try:
                 _start_shielded(self._process)
-            except BaseException:
-                self._connection.close()
-                raise
+            finally:
+                for each in output:
+                    each.close()
+            ours.pop_all()
+        self._stack: list[FrameSummary] = []
         assert self._process.pid is not None
         self._pid = self._process.pid
         self._attempt: Attempt | None = None
@@ -315,9 +336,27 @@ class _Child:
         if self._listening is None or self._listening.done() or self._over():
             raise EOFError
         self._answer = asyncio.get_running_loop().create_future()
-        self._attempt = attempt
+        self._attempt, attempt.log = attempt, None
+        self._words.clear()
+        self._pipes.clear()
         self._writer.write(order(attempt))
         return await self._answer
+
+    def release(self, *, failed: bool) -> None:
+        """Parts from the attempt. If that has failed, it gets its log."""
+        if failed and self._attempt is not None and self._words.size:
+            self._attempt.log = ReadLog(self._words.size, self._words.lines() + self._pipes.lines())
+        self._attempt = None
+
+    async def ask_for_stack(self) -> None:
+        if self.begun and not self._over():
+            self._words.ask(self._pid)
+            await until(lambda: bool(self._words.stack()), ANSWER_SECONDS)
+
+    def with_stack(self, error: Exception) -> Exception:
+        """Gives an error the last stack of the process, which has ended."""
+        vars(error)[STACK] = self._stack
+        return error
 
     async def _listen(self, reader: asyncio.StreamReader) -> None:
         """Receives the messages of the process until it ends."""
@@ -327,7 +366,7 @@ class _Child:
                 message = json.loads(await reader.readexactly(size))
                 if "begun" in message:
                     self.begun = True
-                elif "set" in message:
+                elif "set" in message and self._attempt is not None:
                     setattr(self._attempt, *message["set"])
                 elif "problem" in message:
                     code, cause = message["problem"]
@@ -349,6 +388,17 @@ class _Child:
 
         Returns the exit code if the process ended by itself, otherwise None.
         """
+        try:
+            return await self._stop(seconds)
+        finally:
+            self._stack = self._words.stack()
+            self.release(failed=True)
+            self._pipes.close()
+            if self._words.crashed():
+                write_all(2, self._words.dump().encode())
+            self._words.close()
+
+    async def _stop(self, seconds: float) -> int | None:
         by_itself = await until(self._over, seconds)
         self._process.kill()  # the process may not lead its session yet
         with contextlib.suppress(ChildProcessError):

@@ -9,14 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import faulthandler
-import io
 import json
 import math
 import os
 import pickle
 import signal
 import struct
-import sys
 import threading
 import time
 from contextlib import AsyncExitStack
@@ -42,16 +40,18 @@ from rota.workers.commits.group_commit import end_alone
 from rota.workers.processes.process_metrics import ProcessMetrics, of_app
 from rota.workers.processes.recycling import resident_memory
 from rota.workers.processes.worker_processes import begin_as_child
+from rota.workers.running import log_capture, printed_lines
 from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
-from rota.workers.running.failure_log import release
+from rota.workers.running.failure_log import frames_of, release
+from rota.workers.running.last_words import ASK, LastWords
 from rota.workers.runtime import event_loop, sentry_scopes
 from rota.workers.runtime.forks import separate_forks
 from rota.workers.runtime.run_threads import Threads
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
+    from collections.abc import Callable, Coroutine, Sequence
     from multiprocessing.connection import Connection
 
     from rota.sched.apps.app import App
@@ -74,26 +74,33 @@ def order(attempt: Attempt) -> bytes:
 
 
 def live(
-    settings: Settings, connection: socket.socket, prepare: Callable[[], None] | None, metrics: Connection | None
+    settings: Settings,
+    connection: socket.socket,
+    prepare: Callable[[], None] | None,
+    metrics: Connection | None,
+    output: Sequence[Connection],
 ) -> None:
     """The main function of the process. It calls `prepare` first, which sets up logging like in the worker.
 
     metrics: the pipe for the app's metrics. None if the worker serves no metrics.
+    output: the file of `LastWords`, and the pipes for stdout and stderr.
     """
     os.setsid()
     begin_as_child()
-    faulthandler.enable()
     for number in STOP_SIGNALS:
         # Programs that a handler starts would inherit SIG_IGN, and then terminate() could not end them.
         signal.signal(number, _leave_to_worker)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)  # the worker has blocked them for the start
     separate_forks()
     os.register_at_fork(after_in_child=partial(_forked, connection))
-    if isinstance(sys.stdout, io.TextIOWrapper):
-        sys.stdout.reconfigure(line_buffering=True)  # a killed process does not flush its output
+    with output[0] as file:
+        words = LastWords(settings.attempt_log, descriptor=os.dup(file.fileno()))
+    printed_lines.redirect(output[1:])
+    log_capture.keep(settings.attempt_log)
+    faulthandler.enable()
     if prepare is not None:
         prepare()
-    _Child(settings, connection).run(metrics)
+    _Child(settings, connection, words).run(metrics)
 
 
 def _leave_to_worker(*_: object) -> None:
@@ -119,8 +126,9 @@ class _Reporting(Attempt):
 
 
 class _Child:
-    def __init__(self, settings: Settings, connection: socket.socket) -> None:
-        self._settings = settings
+    def __init__(self, settings: Settings, connection: socket.socket, words: LastWords) -> None:
+        self._settings, self._words = settings, words
+        self._awaited: Coroutine[Any, Any, Any] | None = None
         self._connection = connection
         self._orders = connection.makefile("rb")
         self._sending = threading.Lock()
@@ -151,8 +159,10 @@ class _Child:
             watchdog.pass_on_problems(lambda code, cause: self._send({"problem": [code, cause]}))
             if metrics is not None:
                 self._metrics.report_to(metrics)
+            signal.signal(ASK, self._write_awaited)
+            self._words.write_stacks()
             self._send({"ready": True})
-            self._serve(app, StartVariables(variables, lambda _, coroutine: event_loop.run_in(self._loop, coroutine)))
+            self._serve(app, StartVariables(variables, lambda _, coroutine: self._await(coroutine)))
             event_loop.run_in(self._loop, stack.aclose(), variables)
 
     def _serve(self, app: App, start_variables: StartVariables) -> None:
@@ -179,11 +189,13 @@ class _Child:
         The errors are judged in this process, because many exceptions cannot be pickled.
         """
         attempt.report = lambda name, value: self._send({"set": [name, value]})
-        attempt.variables = start_variables.copy()
+        attempt.variables, attempt.log, log_capture.only = start_variables.copy(), self._words.buffer(), attempt
         try:
             value, error = attempt.variables.run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
+        printed_lines.flush(attempt.log)  # type: ignore[arg-type]
+        log_capture.only = None
         attempt.over, attempt.returned, jitter = True, error is None, CHANCE.random()
         end = end_alone(
             self._pools, attempt, judge(attempt, value, error, jitter, time.monotonic() - attempt.began), jitter
@@ -196,7 +208,16 @@ class _Child:
 
     def _call(self, attempt: Attempt) -> Any:
         value = RunContext(attempt, self._pools, self._trust).call()
-        return event_loop.run_in(self._loop, value) if attempt.in_loop else value
+        return self._await(value) if attempt.in_loop else value
+
+    def _await(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        self._awaited = coroutine
+        return event_loop.run_in(self._loop, coroutine)
+
+    def _write_awaited(self, *_: object) -> None:
+        """The stack of a coroutine that waits is in no thread."""
+        if getattr(self._awaited, "cr_suspended", False):
+            self._words.write(frames_of(self._awaited))
 
     def _send(self, message: dict[str, Any]) -> None:
         body = json.dumps(message).encode()

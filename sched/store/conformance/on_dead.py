@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from rota.sched.model.attempts import End
+from rota.sched.model.attempts import KEPT, End
 from rota.sched.model.dead import DeadFilter, Redrive
 from rota.sched.model.names import HandlerRow
 from rota.sched.model.policy import Policy
@@ -78,6 +79,25 @@ def test_each_death_stores_one_job_with_the_run_its_arguments_and_its_error(hous
     (again,) = (each for each in house.claim(scheduler) if each.handler == "send")
     _kill(house, house.begin(worker, again)[0])
     assert [row["args"]["dead"]["redrives"] for row in _reports(house)] == [1]
+
+
+def test_three_errors_keep_their_logs_and_the_job_gets_the_last(house: House) -> None:
+    """A filter does not search them."""
+    scheduler, worker = house.join(), _declare(house, own="alert")
+    house.submit(job := house.job())
+    for n in range(KEPT + 2):
+        (begun,) = house.begin(worker, *house.claim(scheduler))
+        error = {"attempt": n, "type": "KeyError", "message": "x", "log": [{"message": f"line {n}"}]}
+        end = End(
+            begun.key, begun.fence, "dead" if n > KEPT else "retry", "x", error=json.dumps(error), redispatch=True
+        )
+        house.run(house.store.settle([end]))
+    (report,), (dead,) = _reports(house), house.shown(job.id).dead
+    assert len(dead["errors"]) == KEPT
+    assert [each["attempt"] for each in dead["errors"] if "log" in each] == [0, KEPT, KEPT + 1]
+    assert report["args"]["dead"]["log"] == error["log"]
+    house.run(house.store.discard(DeadFilter(keys=[begun.key]), "ann@here"))
+    assert [len(house.find("history", error=text)) for text in ("KeyError", "line 0")] == [1, 0]
 
 
 def test_poison_stores_the_job_too(house: House) -> None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
 from rota.sched.base.sizes import LARGE, LEFT_OUT_JSON
-from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Death
+from rota.sched.model.attempts import KEPT, LOG, NO_RESULT, SPOILED, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
@@ -121,12 +121,14 @@ DIED_AGAIN = f"""on conflict (job_id, scheduled_for) do update
 def with_error(errors: str, entry: str) -> str:
     """SQL that adds `entry`, with the current time, to a run's errors. Keeps the first error and the latest, KEPT in total.
 
-    An interruption replaces one of the same type just before it.
+    An interruption replaces one of the same type just before it. Three errors at most keep their logs.
     """
     stamped = f"{entry} || jsonb_build_object('at', {tick('clock_timestamp()')})"
     return f"""case when {entry} is null then {errors}
     when {entry} ? 'interruption' and {errors} -> -1 ->> 'type' = {entry} ->> 'type'
       then ({errors} - -1) || jsonb_build_array({stamped})
+    when {entry} ? '{LOG}' and {errors} is not null then rota.with_few_logs(
+      case when jsonb_array_length({errors}) >= {KEPT} then {errors} - 1 else {errors} end) || jsonb_build_array({stamped})
     when jsonb_array_length({errors}) >= {KEPT} then ({errors} - 1) || jsonb_build_array({stamped})
     else coalesce({errors}, '[]') || jsonb_build_array({stamped}) end"""
 

@@ -541,6 +541,20 @@ revoke execute on function rota.add_job_event, rota.add_run_event, rota.add_hist
 create trigger "run.dead" after insert or update of fence on rota.dead for each row execute function rota.add_history_event('run.dead');
 
 
+-- LOGS
+
+-- Makes room among a run's errors for one that has a log. sched/model/attempts.py has the same rule.
+create function rota.with_few_logs(errors jsonb) returns jsonb language plpgsql immutable parallel safe as $$
+begin
+  for n in 1 .. coalesce(jsonb_array_length(errors), 0) - 2 loop
+    errors := errors #- array[n::text, 'log'];
+  end loop;
+  return errors;
+end $$;
+
+grant execute on function rota.with_few_logs to public;
+
+
 -- ON DEAD
 
 -- Stores the job that reports a death to the user's code. sched/model/on_dead.py has the same rules, and says why.
@@ -586,7 +600,8 @@ begin
       'job_id', new.job_id, 'scheduled_for', tick, 'handler', new.handler, 'queue', new.queue, 'tenant', new.tenant, 'args', new.args,
       'reason', new.reason, 'died_at', to_char(new.died_at at time zone 'utc', rfc3339), 'attempts', new.attempt,
       'redrives', coalesce(jsonb_array_length(new.lineage), 0),
-      'error_type', error -> 'type', 'error_message', error -> 'message', 'traceback', error -> 'traceback')),
+      'error_type', error -> 'type', 'error_message', error -> 'message', 'traceback', error -> 'traceback')
+      || jsonb_strip_nulls(jsonb_build_object('log', error -> 'log'))),
     (select jsonb_object_agg(e.key, e.value) from jsonb_each(new.policy) e where e.key in ('meta', 'trace')),
     concat(new.job_id, '@', tick), new.handler);
   perform pg_notify('rota_wake', floor(extract(epoch from moment))::bigint::text);
@@ -855,7 +870,7 @@ when (new.until = '-infinity') execute function rota.keep_runner();
 -- FIRST ROWS
 
 insert into rota.store default values;
-insert into rota.migration values ('0502');
+insert into rota.migration values ('0503');
 insert into rota.broker_in_use (name) values ('RabbitMQ');
 insert into rota.duty (name) values ('recovery'), ('retention'), ('turns');
 insert into rota.access (username, action, tenant) values ('*', 'submit', '');  -- every sender may submit jobs without a tenant

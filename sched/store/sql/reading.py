@@ -110,15 +110,15 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
         where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
     order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
-    exact = which.error is None
     if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
         text = sa.func.lower(
             sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.backfill, "") + sa.func.coalesce(c.errors, "")
         )
         spellings = dict.fromkeys((which.error, escaped(which.error)))
         where.append(sa.or_(*(text.contains(each.lower(), autoescape=True) for each in spellings)))
-        exact = True
-    limit = which.limit if exact and which.args is None and which.cause is None else None
+    limit = (
+        which.limit if which.error is None and which.args is None and which.cause is None else None
+    )  # or Python decides
     keys = [c[name] for name in _PAGED[kind]]
     if which.page is not None:
         order, limit = [key.desc() for key in keys], which.page

@@ -32,7 +32,7 @@ from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.member.lifecycle import EXIT_SECONDS, Backoff
 from rota.sched.member.settings import Settings
 from rota.sched.model.attempts import entry
-from rota.workers.hosted import host
+from rota.workers.hosted import host, pool_logs
 from rota.workers.hosted.line import Order, Spec
 
 if TYPE_CHECKING:
@@ -96,6 +96,7 @@ class Intake:
             self._settings = Settings.from_env(os.environ | adoption.django_variables()).need("store", "broker")
         else:
             self._settings, self._launch.intake = self._launch.settings, self
+        pool_logs.prepare(self._settings.attempt_log)
         consumer.disable_rate_limits = True  # they are limits of Rota
         self._apply, self._pool.apply_async = self._pool.apply_async, self._apply_async
         self.consumers: dict[str, tuple[Any, Callable[[Any], None]]] = {}
@@ -240,7 +241,8 @@ class Intake:
     def _on_run(self, bridge: host.BridgeProcess, number: int, order: Order) -> None:
         if not bridge.retired:
             self._backoff.reset()
-            taken = Taken(bridge, number, f"rota:{next(_numbers)}", Ticket(order, self._celery), self._ended)
+            ticket = Ticket(order, self._celery, self._settings.attempt_log)
+            taken = Taken(bridge, number, f"rota:{next(_numbers)}", ticket, self._ended)
             self._prepare(taken)  # now, and not while a process of the pool waits for it
             self._held.appendleft(taken) if order.run.paced else self._held.append(taken)
 

@@ -16,7 +16,7 @@ from celery.worker import state
 from rota.contrib.celery import adoption, commits, ends
 from rota.contrib.celery.running import REQUEUE_SECONDS, TRACED, Traced
 from rota.sched.handlers.exceptions import NoRetry, Snooze
-from rota.workers.hosted import host
+from rota.workers.hosted import host, pool_logs
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,6 +32,8 @@ class Ticket:
 
     order: Order
     celery: Any = None
+    log_size: int = 0
+    slot: int | None = None
 
     @cached_property
     def attempt(self) -> Attempt:
@@ -41,7 +43,7 @@ class Ticket:
         return host.attempt_of(self.order, adoption.handler_of(celery, self.order.run.handler))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Ticket, (self.order,)
+        return Ticket, (self.order, None, self.log_size, self.slot)
 
 
 class _Returned(NamedTuple):
@@ -53,6 +55,8 @@ def _in_pool(ticket: Ticket, function: Callable[..., Any] | None = None, *args: 
     """Runs in the pool. The handlers that report ends have no `function` of Celery."""
     traced = function and Traced(function, args)
     before = TRACED.set(traced)
+    if ticket.celery is None:  # in a process of its own
+        pool_logs.begin(ticket.attempt, ticket.slot, ticket.log_size)
     try:
         end = None if ticket.attempt.lost else host.execute(ticket.attempt)
     finally:
@@ -90,7 +94,7 @@ class Taken:
 
     def enter(self, pool: Any, apply: Callable[..., Any], words: tuple[Any, ...] = (), **options: Any) -> Any:
         """Calls the pool's `apply_async` for a function of Celery and its arguments."""
-        self.pool, self._callbacks = pool, options
+        self.pool, self._callbacks, self.ticket.slot = pool, options, pool_logs.take_slot()
         if self.request is not None:  # Celery's loop would pass a reject on too late
             self.request.on_reject = partial(self._rejected, self.request.on_reject)
         own = {"accept_callback": self._accepted, "callback": self._returned, "error_callback": self._failed}
@@ -136,6 +140,9 @@ class Taken:
         try:
             self._tell_celery(*callback)
         finally:
+            if not self.over:
+                living = self.pid if isinstance(error, TimeLimitExceeded) else None
+                pool_logs.recover(self.ticket.attempt, self.ticket.slot, error, living)
             self._finish(None, error)
 
     @property
@@ -162,6 +169,7 @@ class Taken:
     def end(self, end: End, *, noted: bool = False) -> None:
         if not self.over:
             self.over = True
+            pool_logs.give_back(self.ticket.slot, killed=end.kind != "succeeded")
             self.bridge.end(self.number, end, noted=noted)
             self.ended(self)
 

@@ -1,0 +1,93 @@
+"""Handlers that log a line, and then fail in some way. The app's own set-up of logging replaces Rota's."""
+
+import asyncio
+import ctypes
+import logging
+import logging.config
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+from rota import App, DeadRun, Retry
+
+app = App("failing")
+log = logging.getLogger("shop")
+ONCE = {"retry": Retry(attempts=1), "queue": "failing"}
+
+if "ROTA_APP" in os.environ:  # in a worker
+    logging.config.dictConfig(
+        {
+            "version": 1,
+            "handlers": {"own": {"class": "logging.StreamHandler"}},
+            "loggers": {"shop": {"handlers": ["own"], "level": "INFO", "propagate": False}},
+        }
+    )
+
+
+def fail(ctx, way):
+    log.info("failing by %s", way)
+    if way == "exception":
+        raise KeyError(way)
+    if way == "write":
+        ctx.write("insert into missing values (1)")
+    elif way == "kill":
+        os.kill(os.getpid(), signal.SIGKILL)
+    elif way == "crash":
+        ctypes.string_at(0)
+    elif way == "timeout":
+        threading.Event().wait(8)
+    elif way == "native":
+        ctypes.PyDLL(None).pause(), ctypes.PyDLL(None).pause()
+
+
+async def afail(ctx, way):
+    if way != "timeout":
+        return fail(ctx, way)
+    log.info("failing by %s", way)
+    return await asyncio.sleep(600)
+
+
+app.handler(name="thread", **ONCE)(fail)
+app.handler(name="task", **ONCE)(afail)
+app.handler(name="process", isolate="process", **ONCE)(fail)
+app.handler(name="async_process", isolate="process", **ONCE)(afail)
+
+
+@app.handler(isolate="process", **ONCE)
+def prints(text: str, end: str):
+    print(text)
+    log.warning("logged")
+    print("password=HUNTER2", file=sys.stderr)
+    subprocess.run(["echo", f"{text} from a program"], check=True)
+    print("no newline", end="")
+    if end == "kill":
+        os.kill(os.getpid(), signal.SIGKILL)
+    if end == "raise":
+        raise KeyError(end)
+
+
+@app.handler(**ONCE)
+def crowd_thread(n: int):
+    for _ in range(5):
+        log.info("%s", n)
+        time.sleep(0.02)
+    raise KeyError(n)
+
+
+@app.handler(**ONCE)
+async def crowd_task(n: int):
+    for _ in range(5):
+        await asyncio.to_thread(log.info, "%s", n)
+        await asyncio.sleep(0.02)
+    raise KeyError(n)
+
+
+@app.handler(queue="failing")
+def alert(dead: DeadRun) -> list[str]:
+    return [line["message"] for line in dead.log]
+
+
+app.handler(name="alerting", on_dead=alert, **ONCE)(fail)

@@ -1,0 +1,140 @@
+"""The log of an attempt: its first and its last lines, which the store keeps with the error if the attempt fails.
+
+Most attempts succeed, so adding a line only copies bytes. Masking and JSON wait until a failure. The bytes can be in memory that
+another process shares, which then reads them even after a kill.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import threading
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rota.sched.base.durations import rfc3339
+from rota.sched.base.masks import mask_text
+from rota.sched.base.storable import clean
+from rota.sched.model.attempts import LOG
+from rota.workers.runtime import forks
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+ROOM = 3
+"""A buffer needs this many times the size of its log."""
+END = b"\xfd"
+"""Follows the last line. UTF-8 never has this byte, nor the two that end a field and a line."""
+_LINE = b"%d\xfe%d\xfe%b\xfe%b\xfe%b\xff" + END
+_COLOURS = re.compile(r"\x1b\[[0-9;]*m")
+
+
+class Line(NamedTuple):
+    """A line that was logged at `at`, in microseconds since 1970. With `left_out`, it stands for so many lines."""
+
+    at: int
+    level: str = ""
+    logger: str = ""
+    message: str = ""
+    left_out: int = 0
+
+
+class LogBuffer:
+    """Keeps the first third of `size` bytes of lines, and at least the last `size` bytes. Threads can share it, but forks cannot."""
+
+    __slots__ = ("_count", "_depth", "_end", "_head", "_lock", "data", "size")
+
+    def __init__(self, size: int, shared: memoryview | None = None) -> None:
+        self.size, self.data = size, bytearray() if shared is None else shared
+        self._count = self._end = self._head = 0
+        self._lock, self._depth = threading.RLock(), forks.depth
+
+    def add(self, at: float, level: str, logger: str, message: str) -> None:
+        size, data = self.size, self.data
+        if self._depth != forks.depth:
+            return
+        if len(message) > size >> 3:
+            message = masked(message, size >> 3)
+        text = message.encode(errors="replace")
+        with self._lock:
+            self._count += 1
+            line = _LINE % (self._count, at * 1e6, level.encode()[:20], logger.encode(errors="replace")[:100], text)
+            end = self._end
+            if end + len(line) > ROOM * size:
+                last = bytes(data[end - size : end]).partition(b"\xff")[2]
+                data[self._head : (end := self._head + len(last))] = last
+            data[end : end + len(line)] = line
+            self._end = end = end + len(line) - 1
+            if not self._head or end < size // 3:
+                self._head = end
+
+    def lines(self) -> list[Line]:
+        with self._lock:
+            return parse(bytes(self.data))
+
+
+class ReadLog(NamedTuple):
+    """The log of an attempt that has ended in another process."""
+
+    size: int
+    found: Sequence[Line]
+
+    def lines(self) -> list[Line]:
+        return sorted(self.found, key=lambda line: line.at)
+
+
+def parse(data: bytes) -> list[Line]:
+    """The lines in the bytes of a buffer. Its process may have died in the middle of a write."""
+    lines, before = [], 0
+    for each in data.partition(END)[0].split(b"\xff")[:-1]:
+        with suppress(ValueError):
+            number, at, level, logger, message = (field.decode(errors="replace") for field in each.split(b"\xfe"))
+            if (step := int(number) - before) > 0:
+                lines += [Line(int(at), left_out=step - 1)] if step > 1 else []
+                lines.append(Line(int(at), level, logger, message))
+                before += step
+    return lines
+
+
+def masked(text: str, most: int) -> str:
+    """Hides the secrets in a text, and leaves out its middle if it has over `most` characters. Colours would disguise secrets."""
+    return _shortened(clean(mask_text(_COLOURS.sub("", _shortened(text, 8 * most)))), most)
+
+
+def _shortened(text: str, most: int) -> str:
+    return text if len(text) <= most else f"{text[: most // 3]} [...] {text[most // 3 + 7 - most :]}"
+
+
+def with_log(error: str | None, log: LogBuffer | ReadLog | None) -> str | None:
+    """Adds the first and the last lines to an error, which is JSON text. Together they have about the log's size."""
+    if not (error and log and (lines := log.lines())) or "interruption" in (entry := json.loads(error)):
+        return error
+    size = log.size
+    stored = [_stored(line._replace(message=masked(line.message, size >> 3))) for line in lines]
+    sizes = [len(json.dumps(each, ensure_ascii=False).encode()) + 2 for each in stored]
+    first = min([_fitting(sizes, size // 3), *(n for n, line in enumerate(lines) if line.left_out)])
+    last = len(lines) - _fitting(reversed(sizes[first:]), size - sum(sizes[:first]))
+    if first < last:
+        last += bool(lines[last].left_out)
+        number = sum(line.left_out or 1 for line in lines[first:last])
+        stored[first:last] = [_stored(Line(lines[first].at, left_out=number))]
+    return json.dumps({**entry, LOG: stored}, ensure_ascii=False)
+
+
+def _fitting(sizes: Iterable[int], room: int) -> int:
+    """How many lines fit into the room. The first one always does."""
+    count = 0
+    for size in sizes:
+        if (room := room - size) < 0 and count:
+            break
+        count += 1
+    return count
+
+
+def _stored(line: Line) -> dict[str, Any]:
+    at = rfc3339(datetime.fromtimestamp(line.at / 1e6, UTC))
+    if not (number := line.left_out):
+        return {"at": at, "level": clean(line.level), "logger": clean(line.logger), "message": line.message}
+    message = f"{number:,} lines are left out" if number > 1 else "1 line is left out"
+    return {"at": at, "level": "", "logger": "", "message": message, "left_out": number}

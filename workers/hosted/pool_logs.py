@@ -1,0 +1,71 @@
+"""The logs and stacks of attempts in the forks of a host, for the case that a fork is killed (`workers/running/last_words.py`)."""
+
+from __future__ import annotations
+
+import faulthandler
+import os
+import time
+from collections import deque
+from functools import cache
+from typing import TYPE_CHECKING
+
+from rota.workers.attempts.log_buffer import ReadLog
+from rota.workers.attempts.tracebacks import STACK
+from rota.workers.running import log_capture
+from rota.workers.running.last_words import ANSWER_SECONDS, LastWords
+
+if TYPE_CHECKING:
+    from rota.workers.attempts.attempt import Attempt
+
+SLOTS = 1024
+"""Further attempts at the same time lose their logs if they are killed. A slot takes memory only once it is used."""
+
+_files: list[LastWords] = []
+_free = deque(range(SLOTS))
+
+
+def prepare(size: int) -> None:
+    """Call this in the host, before it forks."""
+    log_capture.keep(size)
+    _files[:] = _files or [LastWords(size, SLOTS)]
+
+
+def take_slot() -> int | None:
+    if not _free:
+        return None
+    _files[0].clear(slot := _free.pop())
+    return slot
+
+
+def give_back(slot: int | None, *, killed: bool) -> None:
+    """A process that is being killed may write on, so its slot is used last."""
+    if slot is not None:
+        _free.appendleft(slot) if killed else _free.append(slot)
+
+
+def begin(attempt: Attempt, slot: int | None, size: int) -> None:
+    """Call this in a process of the pool, before the handler. One that is no fork lacks the file."""
+    log_capture.keep(size)
+    if _files and slot is not None:
+        _write_stacks(os.getpid())
+        attempt.log = _files[0].buffer(slot)
+
+
+@cache
+def _write_stacks(_pid: int) -> None:
+    _files[0].write_stacks(crashes=not faulthandler.is_enabled())
+
+
+def recover(attempt: Attempt, slot: int | None, error: BaseException, living: int | None) -> None:
+    """Gives an attempt its log, and the error its stack. living: its process, if that is about to be killed."""
+    if slot is None:
+        return
+    file, deadline = _files[0], time.monotonic() + ANSWER_SECONDS
+    if living is not None and living != os.getpid():
+        file.ask(living)
+        while not file.stack() and time.monotonic() < deadline:
+            time.sleep(0.002)
+    if living is not None or (file.crashed() and "SIGKILL" not in str(error)):
+        vars(error)[STACK] = file.stack()
+        file.forget_stack()
+    attempt.log = attempt.log or ReadLog(file.size, file.lines(slot))

@@ -1,0 +1,104 @@
+"""Copies what a handler logs with `logging` into the log of its attempt.
+
+A project's set-up replaces handlers, and its loggers need not propagate. So this wraps `Logger.callHandlers`, which every record passes
+once a logger has accepted it. It reads the record after the project's handlers, whose filters may have removed secrets.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+import traceback
+from contextlib import suppress
+from contextvars import ContextVar
+from functools import cache, wraps
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.handlers.context import CURRENT
+from rota.workers.attempts.log_buffer import LogBuffer
+from rota.workers.runtime import forks
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rota.workers.attempts.attempt import Attempt
+
+size = 0
+"""The size of each attempt's log in this process, in bytes. 0 keeps none."""
+only: Attempt | None = None
+"""In the process of an isolated handler: its attempt, which also gets the lines of threads that know no run."""
+HANDLING: ContextVar[bool] = ContextVar("handling", default=False)
+"""In that process: whether a record is with its handlers. What they print is no further line."""
+
+_creating = forks.free_in_forks()
+_USUAL = frozenset(vars(logging.LogRecord("", 0, "", 0, "", None, None)))
+_REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_tasks"})
+"""These loggers report a task's failure, whose traceback the store has anyway."""
+_NO_FIELDS = frozenset({"event", "level", "logger", "timestamp", "exc_info", "message", "asctime"})
+
+
+def keep(log_size: int) -> None:
+    """Makes the attempts of this process keep logs of this size."""
+    global size  # noqa: PLW0603 - `logging` belongs to the process, too
+    size = log_size
+    if size:
+        _wrap_logging()
+
+
+@cache
+def _wrap_logging() -> None:
+    call_handlers = logging.Logger.callHandlers
+
+    @wraps(call_handlers)
+    def call_and_keep(logger: logging.Logger, record: logging.LogRecord) -> None:
+        attempt = getattr(CURRENT.get(), "_attempt", only)
+        if not size or attempt is None or attempt.over is not False:
+            return call_handlers(logger, record)
+        extra = vars(record).keys() - _USUAL if len(vars(record)) > len(_USUAL) else ()
+        before = only and HANDLING.set(True)
+        try:
+            return call_handlers(logger, record)
+        finally:
+            if before:
+                HANDLING.reset(before)
+            try:  # noqa: SIM105 - `suppress` would add a quarter to the cost of a line
+                _add(attempt, record, extra)
+            except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
+                pass
+
+    logging.Logger.callHandlers = call_and_keep  # type: ignore[method-assign, assignment]
+
+
+def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str]) -> None:
+    if record.name in _REPEATS_THE_ERROR:
+        return
+    if extra or record.exc_info or type(record.msg) is not str or (message := vars(record).get("message")) is None:
+        message = _text(record, extra)
+    if attempt.log is None:
+        with _creating:
+            attempt.log = attempt.log or LogBuffer(size)
+    attempt.log.add(record.created, record.levelname, record.name, message)  # type: ignore[union-attr]  # it is not over
+
+
+def _text(record: logging.LogRecord, extra: Collection[str]) -> str:
+    """The message of a record with its fields and its exception. structlog passes a dict, or puts its fields into `extra`."""
+    values = vars(record)
+    fields = {name: values[name] for name in sorted(extra) if isinstance(values.get(name), str | int | float)}
+    raised: Any = record.exc_info
+    try:
+        if isinstance(event := record.msg, dict) and "event" in event:
+            text, fields, raised = str(event["event"]), fields | event, raised or event.get("exc_info")
+        else:
+            text = values.get("message") or record.getMessage()
+        text += "".join(
+            f" {name}={value!r}" for name, value in fields.items() if name not in _NO_FIELDS and name[0] != "_"
+        )
+    except Exception as error:  # noqa: BLE001 - a user's __str__, or arguments that do not fit
+        text = (
+            f"{record.msg if type(record.msg) is str else 'the message'} (cannot be formatted: {type(error).__name__})"
+        )
+    with suppress(Exception):
+        exception = sys.exception() if raised is True else raised[1] if isinstance(raised, tuple) else raised
+        if exception is not None:
+            text += "\n" + (record.exc_text or "".join(traceback.format_exception(exception))).rstrip()
+    return text
