@@ -72,6 +72,7 @@ def test_a_record_that_cannot_be_formatted_fails_no_run():
     assert messages(work) == [
         "%d orders (cannot be formatted: TypeError)",
         "the message (cannot be formatted: ValueError)",
+        "1 line is left out",
         "NUL \ufffd and ?",
     ]
 
