@@ -18,7 +18,6 @@ from rota.sched.store.transaction import Transaction, Work
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rota.sched.client.shared_commits import SharedCommits
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.store.protocol import Store
 
@@ -85,12 +84,13 @@ def relay(plan: Plan[T], carry_out: Callable[[Any], Any]) -> Work[T]:
 
 
 def submitting(
-    store: Store, jobs: Sequence[NewJob], connection: object | None = None, shared: SharedCommits | None = None
+    store: Store, jobs: Sequence[NewJob], connection: object | None = None, first: Plan[list[JobRef]] | None = None
 ) -> Plan[list[JobRef]]:
     """Stores jobs in batches. After a lost response it sends the same ids again, so no job is stored twice.
 
-    With `connection`, all jobs or none become part of the caller's transaction, and there are no retries. With `shared`, a single
-    job may share its commit with those of other threads or tasks.
+    With `connection`, all jobs or none become part of the caller's transaction, and there are no retries.
+
+    first: takes the place of the first try, for a single job.
     """
     refs: list[JobRef] = []
     if connection is None:
@@ -98,7 +98,7 @@ def submitting(
             refs += yield from surely(
                 lambda repeated, batch=batch: all_or_none(submit_jobs(store, batch, repeated=repeated)),  # type: ignore[misc]
                 _how_to_repeat(batch),
-                shared.first_try(jobs[0]) if shared and len(jobs) == 1 and shared.accepts(jobs[0]) else None,
+                first,
             )
     elif jobs:
         refs = yield connection, all_or_none(submit_jobs(store, jobs, own_transaction=False))

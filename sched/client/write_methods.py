@@ -84,8 +84,9 @@ class WriteMethods(Base):
             Unreachable: the store did not answer, even after three more tries. The message says whether the job may have been
                 stored. With a key or a name, you can safely submit it again.
         """
-        job, shared = requests.new_job(call, when, **options), self._commits and self._commits.get()
-        (ref,) = yield from plans.submitting(self.store, [job], connection, shared)
+        job, shared = requests.new_job(call, when, **options), self._commits.get() if self._commits else None
+        first = shared.first_try(job) if shared and connection is None and shared.accepts(job) else None
+        (ref,) = yield from plans.submitting(self.store, [job], connection, first)
         return ref
 
     @request
