@@ -32,7 +32,7 @@ scripted: ContextVar[bool] = ContextVar("scripted", default=False)
 """Whether the command was called with --json. In this case, `say` and `table` print nothing."""
 
 NARROW = 20
-"""The smallest width of a table's columns, except for the first, which is never cut."""
+"""The smallest width of wrapped text, and of a table's columns, except for the first, which is never cut."""
 
 TASK_ID = "TASK ID"
 """The title of a column that is never cut either, so that people can copy it."""
@@ -87,8 +87,13 @@ def complain(text: str) -> None:
 
 
 def width() -> int:
-    """Returns the width of the terminal, or 200 for a file or pipe."""
-    return get_terminal_size().columns if sys.stdout.isatty() else 200
+    """Returns the width of the terminal, or 200 for a file or pipe. A terminal below NARROW breaks the lines itself."""
+    return max(get_terminal_size().columns, NARROW) if sys.stdout.isatty() else 200
+
+
+def wrapped(text: str, most: int) -> list[str]:
+    """Breaks a line, and indents its further parts. `textwrap` alone raises or hangs if the indent leaves no room."""
+    return wrap(text, max(most, NARROW), subsequent_indent="    ")
 
 
 def report(value: Any, *lines: str | Text, write: Callable[[str], object] = say) -> None:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from datetime import datetime
-from textwrap import wrap
 from typing import TYPE_CHECKING
 
 from rich.text import Text
-from rota.cli.render.output import cut, duration, when
+from rota.cli.render.output import cut, duration, when, wrapped
 from rota.sched.base.ids import short
 from rota.sched.model.expect import overdue_text
 from rota.sched.store.common.overdue import LISTED
@@ -23,6 +22,8 @@ SHOWN = 3
 """The most overdue schedules that are shown."""
 WIDTH = 98
 """The largest width that is used."""
+LEAST = 68
+"""The width that the table of members needs. A narrower terminal wraps or cuts the lines."""
 
 
 class Rates:
@@ -59,10 +60,10 @@ def picture(view: StatusView, rates: Rates | None = None, width: int = WIDTH, he
 
     height: the number of lines that fit. It limits what is listed, and of several problems, only the first ones are explained.
     """
-    width = min(width, WIDTH)
     why = [f"  {name}: {'; '.join(view.problem(name))}" for name in view.degraded]
     if height:
-        why = [line for each in why[:2] for line in wrap(each, width - 2, subsequent_indent="    ")]
+        why = [line for each in why[:2] for line in wrapped(each, min(width, WIDTH) - 2)]
+    width = max(LEAST, min(width, WIDTH))
     top = [_head(view), *(Text(line, "red") for line in why), *_totals(view, rates), *_troubles(view, width)]
     members, queues = _members(view, rates, width), [*_queues(view, width), *_limits(view, width)]
     if height:

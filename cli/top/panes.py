@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import subprocess
-from textwrap import wrap
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from rich.text import Text
@@ -261,9 +260,9 @@ class Top:
 
     def lines(self, width: int, height: int) -> list[Text]:
         """Returns the lines of the screen, except for the title."""
-        pane, foot = PANES[self._pane], self._foot()
+        pane, foot, height = PANES[self._pane], self._foot(), max(height, 3)
         if self._page:
-            page = [part for line in self._page for part in wrap(line, width, subsequent_indent="    ") or [""]]
+            page = [part for line in self._page for part in output.wrapped(line, width) or [""]]
             self._cursor = max(0, min(self._cursor, len(page) - height + 1))
             return [*map(Text, page[self._cursor :][: height - 1]), foot]
         if pane is None:

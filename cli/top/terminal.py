@@ -74,7 +74,7 @@ class Feed:
         body = self._top.lines(width, height - len(head))
         for line in body if self._error else ():
             line.stylize("dim")
-        return [*head, *body][:height]
+        return [*[*head, *body[:-1]][: max(height - 1, 0)], body[-1]]  # the last line may be a question
 
 
 def run_top(store_url: str, interval: float, broker: str | None, filters: Mapping[str, Any]) -> None:
