@@ -112,10 +112,6 @@ def timeline(run: Row) -> list[tuple[Moment, str]]:
         found.append(Moment(run["due_at"], run["backfill"]))
     if run["claimed_at"]:
         found.append(Moment(run["claimed_at"], "a scheduler took it and published its message"))
-    for error in run["errors"] or []:
-        if isinstance(error, dict) and error.get("at"):
-            what = "" if error.get("interruption") else f"{error.get('type')}: "
-            found.append(Moment(error["at"], f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
     if run["begun_at"]:
         where = f" on worker {owner}" if owner else ""
         which = (
@@ -124,11 +120,18 @@ def timeline(run: Row) -> list[tuple[Moment, str]]:
             else f"attempt {attempt}"
         )
         found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snooze gives its number back
+    failed = (
+        ""  # the store reads its clock twice, so an error can have a later time than the end or retry that it causes
+    )
+    for error in run["errors"] or []:
+        if isinstance(error, dict) and error.get("at"):
+            failed, what = error["at"], "" if error.get("interruption") else f"{error.get('type')}: "
+            found.append(Moment(failed, f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
     if run.get("retry_at"):
-        found.append(Moment(run["retry_at"], "the next attempt starts"))
+        found.append(Moment(max(run["retry_at"], failed), "the next attempt starts"))
     if end := run.get("ended_at") or run.get("died_at"):
         outcome = run.get("outcome", "dead")
-        found.append(Moment(end, outcome, bad=outcome == "dead"))
+        found.append(Moment(end if outcome == "succeeded" else max(end, failed), outcome, bad=outcome == "dead"))
     found.sort(key=lambda each: each.at)
     return [(each, _after(seconds_between(run["due_at"], each.at))) for each in found]
 
