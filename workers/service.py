@@ -488,6 +488,7 @@ class Worker:
         listens = self._settings.broker == STORE
         self._stats.set("connections", self._links.most + listens + self._pools.most)
         self._stats.set("held", self._consumer.held)
+        self._stats.set("serves", self._queues if self._prefetch is not None and self._consumer.up else [])
         if self._weights:
             self._stats.set("weights", self._weights)
         return self._stats.to_json()

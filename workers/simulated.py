@@ -63,6 +63,7 @@ class SimulatedWorker:
         self.member = self._run(self._store.join(NewMember("worker", "sandbox", 0, "0")))
         self._breakers = BreakerReports(self.member)
         self.announce()
+        self.beat()
         if limits and any(handler.limit for each in app.apps for handler in each.handlers.values()):
             self._run(self._store.limits(EnforceLimits()))
 
@@ -79,7 +80,7 @@ class SimulatedWorker:
             self._run(self._store.declare(member, rows_of(app, limits=self._limits), self._queues_of(app)))
 
     def beat(self) -> None:
-        self._run(self._store.beat(self.member, {}))
+        self._run(self._store.beat(self.member, {"serves": self.queues}))
 
     def leave(self) -> None:
         """Ends the membership. The next sweep recovers the attempts that have not ended."""

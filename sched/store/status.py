@@ -11,7 +11,7 @@ from rota.sched.model.metrics import COUNTERS, Lag, last_hour, percentiles, run_
 from rota.sched.model.states import OUTCOMES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Collection, Iterable, Sequence
 
     from rota.sched.model.names import Clash
     from rota.sched.store.views import Row
@@ -179,6 +179,7 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     days: Sequence[Row],
     keep: float | None,
     clashes: Iterable[Clash],
+    waiting: Collection[str] | None = None,
     **counted: Any,
 ) -> StatusView:
     """Combines the members' figures with the totals that the store has `counted`.
@@ -187,11 +188,15 @@ def summary(  # noqa: PLR0913 - one for each part of the status
     due_s: how many seconds ago the oldest due job of each queue became due.
     deaths: dead runs, among them the newest.
     days, keep: the days of history, the oldest first, and how long a day is kept.
+    waiting: the queues that have waiting or retrying runs. Without it, every message counts as that of a run.
     """
     live = [m["stats"] for m in members if m["state"] == "live"]
     rows = [_member(m, now[:10]) for m in members]
     ended = totals(rows, "ended")
     depths = {name: depth for figures in live for name, depth in figures.get("queues", {}).items()}
+    workers = [m["stats"] for m in members if m["state"] == "live" and m["kind"] == "worker"]
+    wanted = depths if waiting is None else {*waiting, *due_s}
+    depths = {name: _corrected(name, depth, workers, wanted=name in wanted) for name, depth in depths.items()}
     unknown = {"ready": None, "consumers": None, "capped": False}
     late, newest = late_days(days), max(deaths, key=lambda run: str(run["died_at"]), default=None)
     names = ("queue", "job_id", "scheduled_for", "handler", "reason", "died_at")
@@ -228,6 +233,19 @@ def summary(  # noqa: PLR0913 - one for each part of the status
         for code, cause in m["stats"].get("causes", {}).items()
     }
     return replace(view, causes=causes, degraded=sorted({*words, *_degraded(view, due_s)}))
+
+
+def _corrected(queue: str, depth: Row, workers: Sequence[Row], *, wanted: bool) -> Row:
+    """Corrects what a scheduler last saw in the broker, with the figures of workers.
+
+    A scheduler sees a new consumer only after seconds, and a new worker has no figures until its first heartbeat. The message of a
+    run that has ended or moved stays in its queue until a worker drops it. It counts only if a run or a due job needs the queue.
+    """
+    if depth.get("consumers") != 0:
+        return depth
+    serving = sum(queue in each.get("serves", ()) for each in workers if not each.get("degraded"))
+    consumers = serving or (0 if all(workers) else None)
+    return {**depth, "consumers": consumers, **({} if serving or wanted else {"ready": 0})}
 
 
 def _member(row: Row, today: str) -> Row:

@@ -153,3 +153,8 @@ def test_ticks_that_were_skipped_and_runs_that_were_late(empty, client):
     tick = empty.value(f"select min(scheduled_for) from rota.history where job_id = '{skips}' and outcome = 'skipped'")
     assert codes(client, f"skips@{tick.isoformat()}") == ["skipped", "missed"]
     empty.until("a tick that waits", lambda: codes(client, "waits")[:2] == ["running", "overlap"])
+
+
+def test_a_worker_says_which_queues_it_serves(empty):
+    empty.start("worker")
+    empty.until("its figures", lambda: empty.value("select count(*) from rota.member where stats->'serves' ? 'demo'"))

@@ -211,6 +211,7 @@ def status(store: Base) -> Steps[StatusView]:
         each["partitions"] = PARTITIONS if each in schedulers else 0
     states = sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
+    waiting = sa.select(r.queue).where(r.ended_at.is_(None), r.state.in_(("waiting", "retrying"))).distinct()
     due = sa.case((sa.and_(~j.paused, j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
@@ -244,6 +245,7 @@ def status(store: Base) -> Steps[StatusView]:
         days=days,
         keep=keep,
         clashes=(yield from store.clashes()),
+        waiting={queue for (queue,) in (yield Query(waiting))},
         limits=(yield from limits_in_use(store)),
     )
 

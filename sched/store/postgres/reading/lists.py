@@ -149,8 +149,9 @@ from {_jobs(f"{_DUE} limit 1")} group by lane.queue
 STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(each)s')} limit %(each)s) x"
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 STATUS_RUNS = f"""
-select state, count(*)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8
-from rota.run where {ALIVE} group by state
+select state, sum(n)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8, jsonb_agg(queue)
+from (select state, queue, count(*) as n, min(begun_at) as begun_at from rota.run where {ALIVE} group by state, queue) x
+group by state
 """
 
 _QUEUE = {
@@ -229,7 +230,8 @@ def status(store: Base) -> Steps[StatusView]:
     owners = {part: member for member in schedulers for part in share(member, schedulers)}
     for each in members:
         each["partitions"] = sum(owner == each["id"] for owner in owners.values())
-    runs = {state: (n, oldest) for state, n, oldest in (yield Query(STATUS_RUNS))}
+    alive = yield Query(STATUS_RUNS)
+    runs = {state: (n, oldest) for state, n, oldest, _ in alive}
     held = yield from _count("run", f"ready_at = {HELD}")
     runs["held"] = held.n, None
     queues = yield from _read(_QUEUE, QUEUES, {"counted": COUNTED_DEAD})
@@ -263,6 +265,7 @@ def status(store: Base) -> Steps[StatusView]:
         keep=keep,
         broker=broker,
         clashes=clashes,
+        waiting={queue for state, _, _, names in alive if state != "running" for queue in names},
         limits=(yield from limits_in_use(store)),
     )
 
