@@ -39,6 +39,30 @@ EXIT_CODES = {
 }
 
 
+_REPEAT = "run the same command again, which is safe"
+AFTER_CTRL_C = {
+    "cancel": "the same command continues with the rest",
+    **dict.fromkeys(("apply", "pause", "resume", "migrate", "import crontab", "import celery-beat"), _REPEAT),
+    **dict.fromkeys(("limits set", "limits unset", "limits pause", "limits resume"), "`rota limits list` shows it"),
+    **dict.fromkeys(("access allow", "access revoke"), "`rota access list` shows it"),
+    **dict.fromkeys(("parked replay", "parked drop"), "`rota parked list` shows what is left"),
+    **dict.fromkeys(("update", "trigger", "retry"), "check the job with `rota show` before you try again"),
+}
+"""The remedy for each command that changes something. Commands that know more about their progress report that themselves."""
+UNKNOWN = "It is unknown whether the change was stored"
+
+
+@contextmanager
+def on_ctrl_c(text: str | None) -> Iterator[None]:
+    """Prints a text if the user interrupts the block. The store may have committed a request whose answer is missing."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        if text:
+            output.complain(f"interrupted. {text}")
+        raise
+
+
 class Commands(TyperGroup):
     """The group of all commands. It turns their exceptions into a message on stderr and an exit code."""
 
@@ -94,7 +118,7 @@ app = typer.Typer(
 
 def add_group(name: str, text: str | None) -> typer.Typer:
     """Adds a group of commands, such as `rota access`. `text` is its help text."""
-    group = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help=text)
+    group = typer.Typer(name=name, no_args_is_help=True, rich_markup_mode=None, help=text)
     app.add_typer(group, name=name)
     return group
 
@@ -140,8 +164,14 @@ def command(
             context = copy_context()  # so that another command in this process does not inherit --json
             context.run(output.scripted.set, json)
             context.run(deprecation.outlet.set, cache(lambda text: output.complain(_as_typed(text, line))))
+            remedy = (
+                None
+                if values.get("dry_run")
+                else AFTER_CTRL_C.get(f"{group.info.name} {line.info_name}".removeprefix("rota "))
+            )
             try:
-                context.run(with_client if "client" in own else function, **values)
+                with on_ctrl_c(remedy and f"{UNKNOWN}: {remedy}"):
+                    context.run(with_client if "client" in own else function, **values)
             except UsageError as error:
                 error.args = (_as_typed(str(error), line),)
                 raise

@@ -102,11 +102,7 @@ def _cancel_matches(client: Client, which: dict[str, Any]) -> None:
         for target in done.targets:
             output.report({"id": target, "done": verb})
 
-    try:
-        done = client.cancel(progress=batch, **which)
-    except KeyboardInterrupt:
-        output.complain("interrupted: the same command continues with the rest")
-        raise
+    done = client.cancel(progress=batch, **which)
     runs = sum("@" in target for target in done.targets)
     lines = [f"{count_text(len(done.targets) - runs, 'job')} and {count_text(runs, 'single run')} {verb}"]
     if done.running > done.asked and not which["running"]:

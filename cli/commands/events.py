@@ -76,7 +76,8 @@ def events(
             if not switch:
                 names = f"{' and '.join(states)} {'is' if len(states) == 1 else 'are'}"
                 raise Refused(f"{names} always on. `rota events` shows which events this store can switch")
-            view = client.run(client.store.events(switch))
+            with common.on_ctrl_c(f"{common.UNKNOWN}: `rota events` shows it"):
+                view = client.run(client.store.events(switch))
     if follow:
         missing = ", ".join(name for name, state in states.items() if state == "off")
         remedy = " ".join(["rota events --on", *(types or [])])

@@ -135,14 +135,24 @@ def submit(handler: str | None, store: str | None, wait: str | None, **definitio
         check_args(row.schema, args, handler)
         advise_queue(options["queue"], known)
         call = Call(row.name, args, options["queue"] or row.queue)
-        ref = client.submit(call, when, key=key, **single, **options, **policy, **_members(client, reading, **needs))
+        members = _members(client, reading, **needs)
+        with common.on_ctrl_c(f"The job may be stored: {_how_to_check(handler, key, **single)}"):
+            ref = client.submit(call, when, key=key, **single, **options, **policy, **members)
         if wait is not None and not ref.cancelled:
-            _print_result(client, ref, wait)
+            with common.on_ctrl_c(f"Job {ref.id} is stored, and is not cancelled: `rota show {ref.id}` follows it"):
+                _print_result(client, ref, wait)
             return
     output.report(_described(ref), ref.id)
     if ref.cancelled:
         output.complain(f"key {key!r} belongs to job {ref.id}, which will not run: {ref.cancelled}. Use another key")
         raise typer.Exit(1)
+
+
+def _how_to_check(handler: str, key: str | None, name: str | None, on_conflict: str | None) -> str:
+    """The remedy for a submit without an answer."""
+    if name or (key and on_conflict in {None, "refuse"}):
+        return f"run the same command again, because its {'name' if name else 'key'} prevents a second job"
+    return f"before you submit it again, look for {handler} in `rota jobs`, `rota runs`, `rota runs --history` and `rota dead`"
 
 
 def _check_options(reading: dict[str, Any], needs: dict[str, Any], single: dict[str, Any]) -> None:
@@ -236,6 +246,10 @@ def update(client: Client, job: str | None, name: str | None, queue: str | None,
         advise_queue(queue, client.run(client.store.handlers()))
     done = client.update(target, when, **change, **values)
     output.report(asdict(done), f"{target}: {', '.join(_edited(done))}")
+    runs = client.get(done.job_id).runs if queue is not None else []
+    for old in sorted({run["queue"] for run in runs if run["state"] != "running"} - {queue}):
+        cancel = f"rota cancel --job {done.job_id} --queue {old}"
+        output.complain(f"earlier runs still wait in queue {old}. If no worker serves it, end them with `{cancel}`")
 
 
 def _edited(done: Edited) -> Iterator[str]:
