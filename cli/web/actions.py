@@ -25,6 +25,7 @@ from rota.sched.model.celery_tasks import handler_text, is_editable
 from rota.sched.model.filters import one_line
 from rota.sched.model.limits.held import is_untouched
 from rota.sched.model.needs import is_waiting
+from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from rota.cli.web.connections import Context, Desk, Query
@@ -48,7 +49,8 @@ async def ask(desk: Desk, query: Query) -> Context:
         return await _of_rows(desk, action, query)
     fields = {name: query[name] for name in ("do", "id", "count", *action.scope) if name in query}
     if "members-of" in fields:
-        fields["count"] = str(len(await desk.client._do(dead_below(desk.client.store, fields["members-of"]))))  # noqa: SLF001 - a plan without a method
+        dead = await desk.client._do(dead_below(desk.client.store, fields["members-of"]))  # noqa: SLF001 - a plan without a method
+        fields["count"] = str(len(await _redrivable(desk, dead)))
     names = {each.name for each in action.inputs} - {"members"}
     if len(names) < len(action.inputs) and query.get("id") and (await desk.client.get(query["id"])).needs:
         names.add("members")
@@ -83,6 +85,8 @@ async def _current(desk: Desk, target: str) -> tuple[str, dict[str, str]]:
 async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     """The page for rows of a list. Its form names each of them, so the command changes no other, whatever matches by then."""
     states, more = await selection(desk, query)
+    if action.command == "redrive":
+        states = {each: states[each] for each in await _redrivable(desk, list(states))}
     fields = {"do": query["do"], "targets": " ".join(states)}
     noun = "job" if query["rows"] == "upcoming" else "run"
     fields["counted"] = f"{len(states):,} {noun}{'s' * (len(states) != 1)}"
@@ -94,6 +98,18 @@ async def _of_rows(desk: Desk, action: Action, query: Query) -> Context:
     if more:
         fields["states"] += f". More than {MOST:,} match: repeat this for the others"
     return _page(action, fields | {each.name: each.value for each in action.inputs if each.name != "members"})
+
+
+async def _redrivable(desk: Desk, targets: list[str]) -> list[str]:
+    """Leaves out the jobs or runs that a redrive would refuse. Raises UsageError if that leaves none."""
+    which, refused = Filter(jobs=sorted({_job(each) for each in targets}), limit=MOST), dict[str, str]()
+    for run in (
+        await desk.client.judged((await desk.client.run(desk.client.store.find("dead", which))).rows) if targets else ()
+    ):
+        refused |= dict.fromkeys([run["job_id"], f"{run['job_id']}@{run['scheduled_for']}"], run["refusal"])
+    if targets and all(map(refused.get, targets)):
+        raise UsageError(f"none of these runs can be redriven. {targets[0]}: {refused[targets[0]]}")
+    return [each for each in targets if not refused.get(each)]
 
 
 def _job(target: str) -> str:

@@ -20,8 +20,7 @@ from rota.sched.store.transaction import Steps, transaction
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rota.cli.web.connections import Desk
-    from rota.sched.client.client import AsyncClient
+    from rota.cli.web.connections import Desk, Reader
     from rota.sched.store.views import JobView, Row
 
 SHOWN = 50
@@ -36,7 +35,7 @@ class Page(NamedTuple):
     after: str
 
 
-async def batch(client: AsyncClient, view: JobView) -> dict[str, Any] | None:
+async def batch(client: Reader, view: JobView) -> dict[str, Any] | None:
     """The first members, for the page of a job. None if it has none. They outlast its wait, so an ended job shows them, too."""
     needs = view.needs
     if view.job is None:
@@ -74,7 +73,7 @@ def _count(store: waiters.Waiting, target: str, named: int) -> Steps[tuple[str, 
     return job, found, waiters.summary(found) | {"direct": waiters.summary((yield from tally.direct()))}
 
 
-async def _shown(client: AsyncClient, job: str, needs: Row, page: Page) -> dict[str, Any]:
+async def _shown(client: Reader, job: str, needs: Row, page: Page) -> dict[str, Any]:
     counts, dead = needs["states"], needs["dead"][: waiters.NAMED]
     states = {each: counts[each] for each in _ORDER if each in counts}
     label = ", ".join(f"{count:,} {each}" for each, count in states.items())
@@ -84,7 +83,7 @@ async def _shown(client: AsyncClient, job: str, needs: Row, page: Page) -> dict[
         "direct": needs["direct"]["members"],
         "states": states,
         "bar": shares(states, f"the members: {label}"),
-        "dead": list((await of_jobs(client, {"dead": dead} if dead else {})).values()),
+        "dead": await client.judged((await of_jobs(client, {"dead": dead} if dead else {})).values()),
         "page": page,
         "rows": await of_members(client, page.members),
     }
@@ -94,7 +93,7 @@ def _no_member(after: str) -> UsageError:
     return UsageError(f"after {after!r} names no member: leave it out to see the first members")
 
 
-async def _all(client: AsyncClient, job: str, after: str) -> Page:
+async def _all(client: Reader, job: str, after: str) -> Page:
     """The members that follow `after`, which is the place and the id of one."""
     start: waiters.Place = (job, *waiters.START[1:])
     if after:

@@ -14,10 +14,11 @@ from rota.sched.client.backfill import backfilling
 from rota.sched.client.base import request
 from rota.sched.client.client import AsyncClient
 from rota.sched.client.explain import examining
+from rota.sched.client.redrive import judging
 from rota.sched.model.backfill import Backfill
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
     from datetime import datetime
 
     from rota.sched.client.explain.reasons import Reason
@@ -26,14 +27,14 @@ if TYPE_CHECKING:
     from rota.sched.model.trends import HandlerFigures
     from rota.sched.store.protocol import Store
     from rota.sched.store.status import StatusView
-    from rota.sched.store.views import JobView
+    from rota.sched.store.views import JobView, Row
 
     Query = Mapping[str, str]
     Context = dict[str, Any]
 
 
 class Reader(AsyncClient):
-    """The console's client. It adds cheaper forms of three requests, because an open page repeats them every few seconds."""
+    """The console's client. Three of its own requests are cheaper forms of others, because an open page repeats them every few seconds."""
 
     brief = True
 
@@ -41,6 +42,11 @@ class Reader(AsyncClient):
     def examine(self, target: str, status: StatusView) -> Plan[tuple[JobView, list[Reason]]]:
         """The results of `get` and `explain`. It counts the members of a batch only once."""
         return (yield from examining(self.store, target, status))
+
+    @request
+    def judged(self, runs: Iterable[Mapping[str, Any]]) -> Plan[list[Row]]:
+        """Dead runs, each with the `refusal` that a redrive would meet."""
+        return (yield from judging(self.store, [dict(run) for run in runs]))
 
     async def figures(self) -> list[HandlerFigures]:
         """As `handler_figures`, but a thread adds them up. With many workers, that would hold up the app around the console."""

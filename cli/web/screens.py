@@ -17,11 +17,12 @@ from rota.cli.web.job_screen import job
 from rota.cli.web.run_lists import runs
 from rota.cli.web.trends import handlers, queues
 from rota.sched.base.durations import count_text, seconds
+from rota.sched.model.dead import PORTION, has_cause
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS
 from rota.sched.store.views import RECENT
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from rota.cli.web.connections import Context, Desk, Query
     from rota.sched.store.views import Row, RunRow
@@ -81,8 +82,20 @@ async def dead(desk: Desk, query: Query) -> Context:
     """Dead runs, grouped by what killed them. Each row comes with the options that select its runs."""
     filters = filled(query, RUN_FILTERS)
     found = desk.client.causes(limit=limit_of(query), **keywords(filters))
-    causes = [(row, runs_of(row, filters)) async for row in found]
+    latest = await desk.client.judged(
+        [run async for run in desk.client.dead(recent=True, limit=PORTION, **keywords(filters))]
+    )
+    causes = [(row, runs_of(row, filters), _refusal(row, latest)) async for row in found]
     return {"causes": causes, "kind": "dead", "searched": RECENT, **searched("rota dead --causes", query, RUN_FILTERS)}
+
+
+def _refusal(cause: Mapping[str, Any], latest: Sequence[Row]) -> str | None:
+    """Why none of the runs of a cause can be redriven. None if one can, or if some are not among the `latest` deaths."""
+    refused = (
+        run for run in latest if run["refusal"] and all(run[name] == cause[name] for name in ("queue", "handler"))
+    )
+    whys = [run["refusal"] for run in refused if has_cause(run["reason"], cause["cause"])]
+    return whys[0] if len(whys) >= cause["runs"] else None
 
 
 async def load(desk: Desk, query: Query) -> Context:

@@ -31,7 +31,6 @@ from rota.cli.web.screens import SCREENS
 from rota.sched import watchdog
 from rota.sched.base.errors import NotFound, RotaError, Unreachable, UsageError
 from rota.sched.base.stalls import SILENT
-from rota.sched.model.attempts import is_spoiled
 from rota.sched.model.filters import RUN_FILTERS
 from rota.sched.store import open_store
 from starlette.applications import Starlette
@@ -62,7 +61,6 @@ _TEMPLATES = jinja2.Environment(
 )
 _TEMPLATES.filters |= WORDS
 _TEMPLATES.globals.update(RUN_FILTERS=RUN_FILTERS, screens=SCREENS, actions=ACTIONS)
-_TEMPLATES.tests.update(spoiled=is_spoiled)
 
 
 def console(settings: Settings, access: Access) -> Starlette:

@@ -18,10 +18,13 @@ from rota.sched.client.lists import by_task_name
 from rota.sched.client.members import dead_below
 from rota.sched.client.show import named, naming
 from rota.sched.model import request as requests
-from rota.sched.model.dead import PORTION, DeadFilter, DeadResult, Redrive
+from rota.sched.model.attempts import is_spoiled
+from rota.sched.model.dead import PORTION, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import check_new_args
 from rota.sched.model.filters import RUN_FILTERS, Which, checked
 from rota.sched.model.job import JobRef
+from rota.sched.store.common.redrive import with_refusals
+from rota.sched.store.transaction import transaction
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -32,7 +35,7 @@ if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
     from rota.sched.store.protocol import Store
     from rota.sched.store.transaction import Transaction
-    from rota.sched.store.views import Page
+    from rota.sched.store.views import Page, Row
 
     Progress = Callable[[DeadResult, int], object]
     """Called after each batch with its result and the total number of dead runs to read. An exception stops the redrive."""
@@ -100,6 +103,14 @@ def selecting(
         until = None
     chosen = dead_filter((yield from named_runs(store, names, until)), everything=everything, **which)
     return (yield from by_task_name(store, chosen))
+
+
+def judging(store: Any, runs: Sequence[Row]) -> Plan[list[Row]]:
+    """Gives each dead run a `refusal`, as `with_refusals` does."""
+    if not runs or not hasattr(store, "key_holders"):
+        return [run | {"refusal": TOOK_EFFECT if is_spoiled(run["errors"]) else None} for run in runs]
+    judged: list[Row] = yield transaction(reads=True)(with_refusals)(store, runs)
+    return judged
 
 
 def _only_jobs(store: Store, names: Sequence[str | RunKey]) -> Plan[bool]:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import Refused
 from rota.sched.base.ids import RunKey, short
 from rota.sched.client import plans
+from rota.sched.client.redrive import judging
 from rota.sched.client.show import naming
-from rota.sched.model.attempts import is_spoiled
 
 if TYPE_CHECKING:
     from rota.sched.client.plans import Plan
@@ -27,6 +28,7 @@ def retrying(store: Store, target: str | RunKey) -> Plan[list[RunKey]]:
     name = f"{short(view.id)}@{tick}" if tick else short(view.id)
     begun = {run["scheduled_for"]: run["begun_at"] for run in view.runs if run["state"] == "retrying"}
     if not begun:
+        view = replace(view, dead=(yield from judging(store, view.dead)))
         raise Refused(f"{name} does not wait for a retry: {_instead(view, name, of_run=tick is not None)}")
     ticks: list[str] = yield from plans.surely(lambda again: store.retry_now(view.id, begun, repeated=again))
     if not ticks:
@@ -39,7 +41,7 @@ def _instead(view: JobView, name: str, *, of_run: bool) -> str:
     if view.runs:
         return f"it is {view.state}, and `rota explain {name}` says more"
     if view.dead:
-        if is_spoiled(view.dead[0].get("errors")):
+        if any(run["refusal"] for run in view.dead):
             return f"it is dead, and `rota explain {name}` says more"
         return f"it is dead, and `rota redrive {name}` runs it again"
     if view.job and not (of_run and view.history):

@@ -111,6 +111,11 @@ class FormerKeys(Protocol):
         yield from ()
         return {}
 
+    def key_holders(self, ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
+        """As `lock_former_keys`, but it only reads."""
+        yield from ()
+        return {}
+
     def replacements(self, ids: Iterable[str]) -> Steps[dict[str, str]]:
         """Those of these jobs that `on_conflict="replace"` has replaced while they ran or were dead, each with its replacement."""
         yield from ()

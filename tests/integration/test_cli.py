@@ -366,6 +366,7 @@ def test_a_run_that_is_alive_again_is_not_redriven_and_its_old_death_can_be_disc
     assert f"1 still dead: {ALIVE}" in rota("redrive", "--all").output
     refused = rota("redrive", run)
     assert (refused.exit_code, ALIVE in refused.stderr) == (1, True)
+    assert "rota redrive" not in rota("explain", run).output
     assert "1 run discarded" in rota("discard", "--all").output
     assert json.loads(rota("show", run, "--json").output)["state"] == "waiting"
 

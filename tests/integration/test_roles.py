@@ -34,6 +34,17 @@ def test_a_client_can_submit_and_nothing_else(store_url):
         db.execute("delete from rota.run")
 
 
+def test_a_reader_can_explain_a_dead_run(store_url):
+    with Client.open(store_url) as client, psycopg.connect(store_url, autocommit=True) as db:
+        job = client.submit(send.call(n=1)).id
+        db.execute(
+            "insert into rota.dead (job_id, scheduled_for, part, queue, handler, args, attempt, losses, due_at, claimed_at, died_at, reason)"
+            " select id, scheduled_for, part, queue, handler, args, 1, 0, now(), now(), now(), 'no' from rota.job"
+        )
+    with Client.open(trust.as_role("reader", store_url)) as client:
+        assert any(reason.remedy.startswith("rota redrive") for reason in client.explain(job))
+
+
 def test_a_reader_can_look_and_not_change(store_url, rota):
     with Client.open(store_url) as client:
         job = client.submit(send.call(n=1), key="invoice-7").id

@@ -148,3 +148,19 @@ def test_each_tick_of_a_skipped_series_is_known(box, when, edited):
             client.wait(tick, timeout=0)
     with pytest.raises(NotFound, match="has no run at"):
         client.explain("nightly@2030-01-02T03:00:00Z")
+
+
+def test_a_used_key_is_named_only_if_nothing_else_keeps_the_job_from_running(box):
+    def codes(key):
+        return [reason.code for reason in box.client.explain(key)]
+
+    change_limit(box, PauseLimit("bank", None, "ops"))
+    box.client.submit(report.call(), key="done")
+    box.client.submit(transfer.call(), key="held")
+    box.client.submit(fails_once.call(), key="retrying")
+    box.client.submit(fails_once.call(), key="dead", retry={"attempts": 1})
+    box.client.submit(report.call(), key="waiter", needs=["dead"])
+    box.run_due()
+    assert codes("done") == ["succeeded", "key_used"]
+    assert [codes(key) for key in ("held", "retrying", "dead")] == [["held"], ["retrying"], ["dead"]]
+    assert codes("waiter") == ["dead_member"]

@@ -20,6 +20,7 @@ from rota.sched.client.explain.reasons import Reason as Reason
 from rota.sched.client.explain.reasons import trouble
 from rota.sched.client.explain.upcoming import blocked, not_due
 from rota.sched.client.plans import Plan, single
+from rota.sched.client.redrive import judging
 from rota.sched.client.show import naming, showing
 from rota.sched.model.celery_tasks import task_of
 from rota.sched.model.expect import overdue_text
@@ -75,7 +76,8 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     if job and job["overdue"]:
         text = overdue_text(job["overdue"])
         found.insert(0, Reason("overdue", f"{text[0].upper()}{text[1:]}."))
-    return [*(found or [forgotten(status)]), *_key_used(view, target)]
+    explained = view.runs or view.dead or view.needs or stopped
+    return [*(found or [forgotten(status)]), *(() if explained else _key_used(view, target))]
 
 
 def _needs_others(run: Row, status: StatusView) -> bool:
@@ -97,7 +99,7 @@ def _urgency(reason: Reason) -> float:
 
 
 def _key_used(view: JobView, target: str) -> Iterator[Reason]:
-    """Says that a key was used before, if the job was found by its key."""
+    """Says that a key was used before, if the job was found by its key. That can be why a later submit has not run."""
     span, named = id_range(target), view.job and view.job["name"] == target
     if named or key_or_run(target) or split_run(target)[1] or (span and span.low <= view.id <= span.high):
         return
@@ -125,20 +127,21 @@ def examining(store: Store, target: str, known: StatusView | None = None) -> Pla
         view = JobView(span.low, None)
     schedule = (yield from single(store.show(view.id, None, 1))).job if tick and view.history else None
     status = known or (yield from single(store.status()))
-    reasons = explain((yield from _with_replacement(store, view)), status, target, schedule)
+    view = yield from _judged(store, view)
+    reasons = explain(view, status, target, schedule)
     if gates := [gate for run in view.runs[:MOST] for gate in full_gates(run)]:
         running = yield store.find("run", Filter(state="running", limit=SEARCHED))
         reasons += islice(stuck_before(gates, running.rows), MOST)
     reasons += yield from _of_members(store, view, status)
-    if view.needs and view.needs["blocking"] == 1:
-        member = yield from single(store.show(view.needs["dead"][0], None, 1))
-        member = yield from _with_replacement(store, member)
+    for job_id in view.needs["dead"][: view.needs["blocking"]] if view.needs else ():
+        member = yield from _judged(store, (yield store.show(job_id, None, 1)))
         reasons = [with_dead_member(each, member) for each in reasons]
     return view, reasons
 
 
-def _with_replacement(store: Any, view: JobView) -> Plan[JobView]:
-    """If the job is replaced, its live and dead runs get `replaced_by`."""
+def _judged(store: Any, view: JobView) -> Plan[JobView]:
+    """Dead runs get their `refusal`. If the job is replaced, its live and dead runs get `replaced_by`."""
+    view = replace(view, dead=(yield from judging(store, view.dead)))
     if not (view.runs or view.dead) or not hasattr(store, "replacements"):
         return view
     by = {"replaced_by": (yield transaction(reads=True)(store.replacements)([view.id])).get(view.id)}
@@ -150,7 +153,7 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
     found = []
     for first in view.needs["open"] if view.needs else ():
         with suppress(NotFound):
-            member = yield from single(store.show((yield _follow(store, first)), None, 1))
+            member = yield from _judged(store, (yield store.show((yield _follow(store, first)), None, 1)))
             found.append(of_member(view, member.id, explain(member, status, member.id)[0]))
     return found
 

@@ -8,8 +8,8 @@ from rota.sched.base.durations import duration_text, seconds_between, shifted
 from rota.sched.base.ids import short
 from rota.sched.client.explain.reasons import Reason, job_name, run_id, run_text, span_text, time_text
 from rota.sched.client.show import is_tick_of
-from rota.sched.model.attempts import is_spoiled
 from rota.sched.model.backfill import pause_at, times_since
+from rota.sched.model.dead import TOOK_EFFECT
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.timing.plan import series_end
 
@@ -29,13 +29,15 @@ _CATCHING_UP = 60.0
 
 def dead(run: Row) -> Reason:
     text = f"{run_text(run)} failed for good at {time_text(run['died_at'])}: {run['reason']}."
+    if not run.get("refusal"):
+        return Reason("dead", text, f"rota redrive {run_id(run)}")
     if run.get("replaced_by"):
         text += f" Job {short(run['replaced_by'])} has replaced it, so it never runs again."
-        return Reason("dead", text, f"rota discard {run_id(run)}")
-    if is_spoiled(run.get("errors")):
+    elif run["refusal"] == TOOK_EFFECT:
         text += " Its transaction has committed, so submit a job for the rest of its work."
-        return Reason("dead", text, f"rota discard {run_id(run)}")
-    return Reason("dead", text, f"rota redrive {run_id(run)}")
+    else:
+        text += f" A redrive would be refused: {run['refusal']}."
+    return Reason("dead", text, f"rota discard {run_id(run)}")
 
 
 def past(view: JobView, status: StatusView, job: Row | None) -> Iterator[Reason]:

@@ -51,8 +51,9 @@ def of_member(view: JobView, member: str, reason: Reason) -> Reason:
 
 
 def with_dead_member(reason: Reason, member: JobView) -> Reason:
-    """A member that is replaced, or has failed after its completion, cannot be redriven. Its own remedy applies."""
-    own = of_dead(member.dead[0]) if member.dead else None
-    if reason.code != "dead_member" or own is None or own.remedy.startswith("rota redrive"):
+    """If a dead member cannot be redriven, its own remedy applies."""
+    refused = next((run for run in member.dead if run["refusal"]), None)
+    if reason.code != "dead_member" or refused is None or not reason.remedy.startswith("rota redrive"):
         return reason
+    own = of_dead(refused)
     return Reason(reason.code, f"{reason.text} {own.text}", own.remedy)

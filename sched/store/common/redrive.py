@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
@@ -18,6 +18,7 @@ from rota.sched.base.ids import RunKey, short
 from rota.sched.base.sizes import LEFT_OUT_JSON, up_to_few
 from rota.sched.base.storable import loads
 from rota.sched.handlers.signature import check_args
+from rota.sched.model.attempts import is_spoiled
 from rota.sched.model.dead import ALIVE, ELSEWHERE, SPARED, TOOK_EFFECT, DeadFilter, DeadResult, Redrive
 from rota.sched.model.edits import dropped_args
 from rota.sched.model.names import find_handler
@@ -29,9 +30,9 @@ from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
-    from datetime import datetime
 
     from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
 
     Write = Callable[[Sequence[RunKey]], Steps[dict[RunKey, datetime]]]
     """Redrives or discards the given runs. Returns those that it has written, each with the time of the write or dispatch."""
@@ -92,6 +93,36 @@ def discard(store: Burying, which: DeadFilter, write: Write) -> Steps[DeadResult
     return batch
 
 
+def with_refusals(store: Keys, runs: Sequence[Row]) -> Steps[list[Row]]:
+    """Gives each dead run a `refusal`: why a redrive of it would fail now, or None. Every offer of a redrive depends on this.
+
+    It chooses as `_take` does, but locks and writes nothing, so the right to read is enough.
+    """
+    ids, batch = sorted({run["job_id"] for run in runs}), DeadResult()
+    live = {_key(run) for run in (yield from store.rows("run", Filter(jobs=ids, limit=None)))}
+    rows = [
+        DeadRow(
+            *key,
+            datetime.fromisoformat(run["died_at"]),
+            run["handler"],
+            True,
+            0,
+            key in live,
+            is_spoiled(run["errors"]),
+        )
+        for key, run in zip(map(_key, runs), runs, strict=True)
+    ]
+    _choose(rows, DeadFilter(), batch, {}, (yield from store.replacements(ids)), alive=False)
+    lost = yield from store.key_holders(ids)
+    for key in batch.runs:
+        yield from _one_of_each_key(store, DeadResult([key], batch.left), lost)
+    return [run | {"refusal": batch.left.get(_key(run))} for run in runs]
+
+
+def _key(run: Row) -> RunKey:
+    return RunKey(run["job_id"], run["scheduled_for"])
+
+
 def _take(
     store: Burying,
     which: DeadFilter,
@@ -113,7 +144,8 @@ def _take(
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive)
-    back = set() if alive else (yield from _one_of_each_key(store, batch))
+    ids = [] if alive else sorted({key.job_id for key in batch.runs})
+    back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)) if ids else {})
     if how and how.args:
         chosen = set(batch.runs)
         stored = {name for row in rows if row[:2] in chosen for name in loads(row.args)}
@@ -143,10 +175,9 @@ def _with_all_args(store: Burying, rows: Sequence[DeadRow]) -> Steps[list[DeadRo
     return found
 
 
-def _one_of_each_key(store: Burying, batch: DeadResult) -> Steps[set[RunKey]]:
+def _one_of_each_key(store: Keys, batch: DeadResult, lost: dict[str, tuple[object, str | None]]) -> Steps[set[RunKey]]:
     """Leaves the runs dead whose key belongs to another job that is alive, or is about to be. Returns those that get their key back."""
     ids = {key.job_id for key in batch.runs}
-    lost = (yield from store.lock_former_keys(sorted(ids))) if ids else {}
     going: dict[object, str | None] = {}
     for key in [key for key in batch.runs if key.job_id in lost]:
         its_key, holder = lost[key.job_id]

@@ -171,6 +171,7 @@ class PostgresStore(Base):
     note_former = staticmethod(on_conflict.note_former)
     redrives_arg = True
     replacements = staticmethod(on_conflict.replacements)
+    key_holders = staticmethod(on_conflict.key_holders)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
     give_key_back = staticmethod(on_conflict.give_key_back)
     runner = staticmethod(on_conflict.runner)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
@@ -74,11 +75,14 @@ def note_former(job: NewJob, former: str) -> Steps[None]:
         yield from _archive(str(key_of(job)))
 
 
-def lock_former_keys(ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
+def key_holders(ids: Sequence[str], *, lock: bool = False) -> Steps[dict[str, tuple[object, str | None]]]:
     found: dict[str, tuple[object, str | None]] = {}
     for job_id, key, _ in sorted((yield from in_portions(_FORMER, ids)), key=itemgetter(1)):
-        found[job_id] = key, (yield from _job_of(t.key, key))
+        found[job_id] = key, (yield from _job_of(t.key, key, lock=lock))
     return found
+
+
+lock_former_keys = partial(key_holders, lock=True)
 
 
 def give_key_back(store: Base, job_id: str) -> Steps[None]:
@@ -101,8 +105,9 @@ def _archive(key: str) -> Steps[None]:
         yield Query(sa.insert(t.former_key).values(tuple(rows[0])))
 
 
-def _job_of(table: sa.Table, id_: str) -> Steps[str | None]:
-    rows = yield Query(sa.select(table.c.job_id).where(table.c.id == id_).with_for_update())
+def _job_of(table: sa.Table, id_: str, *, lock: bool = True) -> Steps[str | None]:
+    select = sa.select(table.c.job_id).where(table.c.id == id_)
+    rows = yield Query(select.with_for_update() if lock else select)
     return (rows[0][0] or None) if rows else None  # a placeholder of `gap_locks.py` has no job
 
 

@@ -159,6 +159,7 @@ class SqlStore(Base):
     note_former = staticmethod(on_conflict.note_former)
     redrives_arg = True
     replacements = staticmethod(on_conflict.replacements)
+    key_holders = staticmethod(on_conflict.key_holders)
     lock_former_keys = staticmethod(on_conflict.lock_former_keys)
     give_key_back = on_conflict.give_key_back
     runner = staticmethod(on_conflict.runner)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rota.sched.base.ids import RunKey
@@ -83,6 +84,7 @@ HOLDERS = """
 select f.job_id::text, f.scope, f.key, (select k.job_id::text from rota.key k where (k.scope, k.key) = (f.scope, f.key) for update)
 from unnest(%s::uuid[]) x(id) join rota.former_key f on f.job_id = x.id order by f.scope, f.key
 """
+READ_HOLDERS = HOLDERS.replace(" for update", "")
 GIVE_BACK = f"""
 with back as (delete from rota.former_key where job_id = %s returning *),
 former as (insert into rota.former_key select k.job_id, scope, key, k.request from rota.key k join back using (scope, key) on conflict do nothing)
@@ -139,8 +141,12 @@ def note_former(job: NewJob, former: str) -> Steps[None]:  # noqa: ARG001 - the 
     yield Query(NOTE_FORMER, [job.scope, job.key])
 
 
-def lock_former_keys(ids: Sequence[str]) -> Steps[dict[str, tuple[object, str | None]]]:
-    return {job_id: ((scope, key), holder) for job_id, scope, key, holder in (yield Query(HOLDERS, [array(ids)]))}
+def key_holders(ids: Sequence[str], *, lock: bool = False) -> Steps[dict[str, tuple[object, str | None]]]:
+    rows = yield Query(HOLDERS if lock else READ_HOLDERS, [array(ids)])
+    return {job_id: ((scope, key), holder) for job_id, scope, key, holder in rows}
+
+
+lock_former_keys = partial(key_holders, lock=True)
 
 
 def give_key_back(job_id: str) -> Steps[None]:
