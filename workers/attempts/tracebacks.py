@@ -6,6 +6,10 @@ import os
 import sys
 from itertools import dropwhile
 from traceback import FrameSummary, StackSummary, TracebackException
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 STACK = "_rota_stack"
 """An error can have the frames of another process under this attribute. They replace its own."""
@@ -26,9 +30,8 @@ def traceback_of(error: BaseException) -> str:
     todo = [whole]
     while todo:
         each = todo.pop()
-        each.stack = StackSummary.from_list(
-            list(dropwhile(lambda frame: frame.filename.startswith(callers), each.stack))
-        )
+        own: Iterable[FrameSummary] = dropwhile(lambda frame: frame.filename.startswith(callers), each.stack)
+        each.stack = StackSummary(own)
         todo += filter(None, [each.__cause__, each.__context__, *(each.exceptions or ())])
     return "".join(whole.format())
 

@@ -194,7 +194,7 @@ class _Child:
             value, error = attempt.variables.run(self._call, attempt), None
         except BaseException as raised:  # noqa: BLE001 - as any handler's
             value, error = None, raised
-        printed_lines.flush(attempt.log)  # type: ignore[arg-type]
+        printed_lines.flush(attempt.log)
         log_capture.only = None
         attempt.over, attempt.returned, jitter = True, error is None, CHANCE.random()
         end = end_alone(
