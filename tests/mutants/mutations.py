@@ -681,7 +681,13 @@ MUTATIONS = (
     Mutation(
         "errors-are-not-limited",
         0,
-        (Edit(SHARED, "when jsonb_array_length({errors}) >= {KEPT}", "when jsonb_array_length({errors}) >= 1000000"),),
+        (
+            Edit(
+                SHARED,
+                "when jsonb_array_length({errors}) >= {KEPT} then (",
+                "when jsonb_array_length({errors}) >= 1000000 then (",
+            ),
+        ),
         (CONFORMANCE + "test_a_run_keeps_its_first_and_latest_errors",),
     ),
     Mutation(
