@@ -14,6 +14,7 @@ from rota.cli.render import output
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import fault, linked
+from rota.sched.base.sizes import refuse_far_too_large
 from rota.sched.handlers.signature import check_args
 from rota.sched.model.job import Call
 from rota.sched.model.job_graph import check_once
@@ -99,6 +100,7 @@ class RowJobs:
         timed = not own.keys().isdisjoint(KINDS)
         options = {option: value for option, value in self._shared.items() if not (timed and option in KINDS)} | own
         args = self._arguments(row, layout, own.get("args", {}), options.get("tz"))
+        refuse_far_too_large(args)
         check_args(layout.schema, args, name)
         when, policy = self._defined(json.dumps({each: options[each] for each in options if each in DEFINITION}))
         self._advise_queue(options.get("queue"))

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
+from rota.sched.base.sizes import HIGHEST_LIMIT, args_limit
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -70,11 +71,15 @@ def lines(file: str, encoding: str | None = None, *, ends: bool = False, strict:
             such a line, as a comment, and has to check the others with `undecoded`.
 
     Raises:
-        UsageError: The file cannot be read, is no text, or has a line that cannot be decoded.
+        UsageError: The file cannot be read, is no text, or has a line that is too long or cannot be decoded.
     """
+    most = HIGHEST_LIMIT + 6 * args_limit()  # room for an ignored column, and for arguments with each character escaped
     try:
         with nullcontext(sys.stdin.buffer) if file == "-" else Path(file).open("rb") as source:
-            for number, line in enumerate(_split(_decoded(source, shown(file), encoding)), 1):
+            for number, line in enumerate(_split(_decoded(source, shown(file), encoding), most), 1):
+                if len(line) > most:
+                    remedy = "write each job on a line of its own, and pass a reference to large data"
+                    raise UsageError(f"{shown(file)}, line {number}: it has more than {most} characters: {remedy}")
                 if strict and (problem := undecoded(line, encoding)):
                     raise UsageError(f"{shown(file)}, line {number}: {problem}")
                 if line != "\x1a":  # DOS programs end a file with Ctrl-Z
@@ -146,13 +151,21 @@ def _codec(name: str) -> str:
     return "cp1252" if codec == "iso8859-1" else codec
 
 
-def _split(pieces: Iterable[str]) -> Iterator[str]:
-    """Yields lines with their ends. `str.splitlines` would also split at characters such as U+2028, which JSON allows."""
+def _split(pieces: Iterable[str], most: int) -> Iterator[str]:
+    """Yields lines with their ends. `str.splitlines` would also split at characters such as U+2028, which JSON allows.
+
+    A line with more than `most` characters is cut, and is the last.
+    """
     begun: list[str] = []
+    size = 0
     for piece in pieces:
         begun.append(piece)
+        size += len(piece)
         if "\n" in piece or "\r" in piece:
             whole = io.StringIO("".join(begun), newline="").readlines()
             begun = [] if whole[-1].endswith("\n") else [whole.pop()]  # an LF may follow a CR
+            size = sum(map(len, begun))
             yield from whole
+        elif size > most:
+            break
     yield from io.StringIO("".join(begun), newline="")

@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rota.sched.base.errors import UsageError
+from rota.sched.base.least_size import least_size
 from rota.sched.base.masks import mask
 
 if TYPE_CHECKING:
@@ -17,17 +18,19 @@ if TYPE_CHECKING:
 
 MOST = 1_000_000_000
 """The largest count that the store can hold."""
+_PRINTABLE = 1024 * 1024
 
 
 def quoted(value: object, most: int = 100) -> str:
-    """Returns a value as messages show it: its repr, cut to `most` characters, or its type if the repr fails.
+    """Returns a value as messages show it: its repr, cut to `most` characters, or its type if the repr fails or would take long.
 
     A plain `!r` fails for deeply nested lists and for numbers of more than 4300 digits. It would also reveal the password in a
     URL that was passed in the wrong place.
     """
     text = f"a {type(value).__name__}"
     with suppress(Exception):
-        text = repr(value)
+        large = not isinstance(value, str | bytes | int | range) and least_size(value, _PRINTABLE) > _PRINTABLE
+        text = f"a very large {type(value).__name__}" if large else repr(value)
     if "://" in text:
         text = mask(text)
     return text if len(text) <= most else f"{text[: most - 3]}..."

@@ -20,6 +20,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.arguments import check_storable, quoted
 from rota.sched.base.durations import instant
 from rota.sched.base.errors import UsageError
+from rota.sched.base.least_size import LISTS, least_size
+from rota.sched.base.sizes import FAR, args_limit
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -41,13 +43,14 @@ def is_simple(value: object) -> bool:
     return type(value) is int and value.bit_length() <= _WIDEST
 
 
-def check_json(value: object, path: str, depth: int = 0) -> None:
+def check_json(value: object, path: str, depth: int = 0) -> None:  # noqa: C901 - a call for each item would be slow
     """Raises UsageError for a value that JSON or the store cannot hold. `path` is the name of the value in the message."""
     if depth > _DEEPEST:
         raise UsageError(f"{path[:200]} is nested deeper than {_DEEPEST} levels: pass a reference to it instead")
     if isinstance(value, list):
         for n, item in enumerate(value):
-            check_json(item, f"{path}[{n}]", depth + 1)
+            if depth == _DEEPEST or not is_simple(item):
+                check_json(item, f"{path}[{n}]", depth + 1)
     elif isinstance(value, dict):
         for key, item in value.items():
             if type(key) is not str or not key.isascii() or "\0" in key:
@@ -90,15 +93,31 @@ def as_json(value: Any, path: str) -> Any:
     except UsageError:
         from pydantic_core import to_jsonable_python  # noqa: PLC0415 - most values are JSON already
 
+        read: dict[int, list[Any]] = {}
+        _check_size(value, path, read)  # a generator may have no end
         try:
-            converted = to_jsonable_python(value)
+            converted = to_jsonable_python(_with_items(value, read) if read else value)
         except (ValueError, RecursionError):
             converted = None
         if converted is None:
             raise
+        _check_size(converted, path)
         check_json(converted, path)
         return converted
     return value
+
+
+def _check_size(value: object, path: str, read: dict[int, list[Any]] | None = None) -> None:
+    if least_size(value, most := FAR * args_limit(), read=read) > most:
+        raise UsageError(f"{path} has more than {most} bytes of JSON: store it elsewhere and pass a reference")
+
+
+def _with_items(value: Any, read: Mapping[int, list[Any]]) -> Any:
+    """A value with the items of its iterators in their places."""
+    value = read.get(id(value), value)
+    if isinstance(value, dict):
+        return {key: _with_items(each, read) for key, each in value.items()}
+    return [_with_items(each, read) for each in value] if isinstance(value, LISTS) else value
 
 
 class Format(NamedTuple):

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
+from rota.sched.base.least_size import least_size
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -21,6 +22,8 @@ T = TypeVar("T")
 
 ARGS_LIMIT, HIGHEST_LIMIT = 1024 * 1024, 16 * 1024 * 1024
 """The size limit of arguments in bytes of JSON (UTF-8): its default, and the most that ROTA_MAX_ARGS allows."""
+FAR = 2
+"""A value is refused unread if it is surely more than this many times as large as its limit. Others get their exact size."""
 MAX_BODY = 16_000_000
 """The longest message body, in bytes. RabbitMQ 4 closes the channel for a body over 16 MiB."""
 LARGE = 128 * 1024
@@ -54,6 +57,23 @@ def checked_limit(value: object) -> int:
 def args_limit() -> int:
     """The limit of this process. Only sizes above ARGS_LIMIT need it."""
     return checked_limit(next(filter(None, (source() for source in SOURCES)), ARGS_LIMIT))
+
+
+def refuse_far_too_large(args: object, allowed: int = ARGS_LIMIT, *, objects: bool = True) -> None:
+    """Raises UsageError for arguments far above the limit. Call it before anything else reads them."""
+    if (size := least_size(args, FAR * allowed, objects=objects)) <= FAR * allowed:
+        return
+    if (limit := args_limit()) <= allowed:
+        raise too_large(size, allowed, exact=False)
+    refuse_far_too_large(args, limit, objects=objects)
+
+
+def too_large(size: int, limit: int, *, exact: bool = True) -> UsageError:
+    """The error for arguments above the limit."""
+    remedy = "store them elsewhere and pass a reference"
+    if size <= HIGHEST_LIMIT:
+        remedy += ", or raise ROTA_MAX_ARGS, to 16MiB at most, in the process that stores the job"
+    return UsageError(f"args have {size} bytes of JSON{'' if exact else ' or more'}, the limit is {limit}: {remedy}")
 
 
 def body_limit() -> int:

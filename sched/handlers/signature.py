@@ -16,6 +16,7 @@ from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import as_json, check_json, fault, is_simple, linked, rounded
+from rota.sched.base.sizes import refuse_far_too_large
 from rota.sched.handlers import plain_json
 from rota.sched.handlers.callables import innermost
 from rota.sched.handlers.context import Context
@@ -176,6 +177,9 @@ class Arguments:
             takes = ", ".join(map(str, self.signature.parameters.values())) or "no arguments"
             raise UsageError(f"handler {self._handler}: {error}: it takes {takes}") from None
         given |= given.pop(self._more, {})
+        if self.surely_valid(given):
+            return given
+        refuse_far_too_large(given)
         values = {name: self._as_json(name, value) for name, value in given.items()}
         check_args(self._accepted, values, self._handler, exact=False)  # the next steps compare the numbers
         for name, value in values.items():
@@ -272,6 +276,7 @@ def by_name(args: Any) -> Any:
 
     Raises UsageError if JSON would lose a part of an object, such as a secret.
     """
+    refuse_far_too_large(args)
     dumped = as_json(args, "args")
     if dumped is not args:
         _check_objects(args, "args")

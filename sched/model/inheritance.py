@@ -10,12 +10,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
 from rota.sched.base.json_schema import check_json
+from rota.sched.base.least_size import least_size
+from rota.sched.base.sizes import FAR
 
 if TYPE_CHECKING:
     from rota.sched.model.job import Call
 
 META_LIMIT = 4096
 """The size limit of `meta`, in bytes of JSON."""
+_TOO_LARGE = f"the limit is {META_LIMIT}: pass large values as arguments"
 CHECKSUM = "rota.checksum"
 """The key in `meta` with which an adapter vouches for the arguments of one job. AMQP refuses it, and no job inherits it."""
 ENVELOPE = "_celery"
@@ -47,7 +50,7 @@ def carried(call: Call, own: object = None) -> dict[str, Any] | None:
         return None
     text = json.dumps(found, ensure_ascii=False, separators=(",", ":"))
     if (size := len(text.encode())) > META_LIMIT:
-        raise UsageError(f"meta has {size} bytes of JSON, the limit is {META_LIMIT}: pass large values as arguments")
+        raise UsageError(f"meta has {size} bytes of JSON, {_TOO_LARGE}")
     copy: dict[str, Any] = json.loads(text)  # the caller may change its values before the job is stored
     return copy
 
@@ -57,5 +60,7 @@ def _checked(value: object, what: str) -> dict[str, Any]:
         return {}
     if not isinstance(value, Mapping):
         raise UsageError(f'{what} is {quoted(value)}: give a dict of JSON values, such as {{"request_id": "7f3a"}}')
+    if (size := least_size(value, FAR * META_LIMIT)) > FAR * META_LIMIT:
+        raise UsageError(f"meta has {size} bytes of JSON or more, {_TOO_LARGE}")
     check_json(dict(value), what)
     return dict(value)

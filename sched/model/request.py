@@ -20,7 +20,7 @@ from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import NAME, check_name, new_job_id
 from rota.sched.base.json_schema import check_json, is_simple
-from rota.sched.base.sizes import ARGS_LIMIT, HIGHEST_LIMIT, args_limit
+from rota.sched.base.sizes import ARGS_LIMIT, args_limit, refuse_far_too_large, too_large
 from rota.sched.base.tracing import current
 from rota.sched.model.inheritance import INHERITANCE, carried
 from rota.sched.model.job import Call, NewJob, OnConflict
@@ -231,18 +231,16 @@ def args_text(args: Mapping[str, Any], allowed: int = ARGS_LIMIT) -> str:
     """
     if not isinstance(args, dict):
         raise UsageError(f"args {quoted(args)} are not an object: give one with a member for each argument")
-    if (text := _simple_text(args)) and len(text) <= allowed:
+    if (text := _simple_text(args, allowed)) and len(text) <= allowed:
         return text
+    refuse_far_too_large(args, allowed)
     try:
         text = _dumps(args)
     except (TypeError, ValueError, RecursionError):
         text = ""  # check_json finds the invalid value
     size = len(text.encode(errors="surrogatepass"))
     if size > allowed and size > (limit := args_limit()):  # before check_json, which takes ten times as long
-        remedy = "store them elsewhere and pass a reference"
-        if size <= HIGHEST_LIMIT:
-            remedy += ", or raise ROTA_MAX_ARGS, to 16MiB at most, in the process that stores the job"
-        raise UsageError(f"args have {size} bytes of JSON, the limit is {max(limit, allowed)}: {remedy}")
+        raise too_large(size, max(limit, allowed))
     check_json(args, "args")
     return text
 
@@ -255,11 +253,13 @@ def stored_text(args: Mapping[str, Any]) -> str:
 _string = json.JSONEncoder(ensure_ascii=False).encode
 
 
-def _simple_text(args: Mapping[str, Any]) -> str:
-    """The canonical JSON of the most common arguments, which need no other check. Empty for all others."""
+def _simple_text(args: Mapping[str, Any], room: int) -> str:
+    """The canonical JSON of the most common arguments, which need no other check. Empty for all others, and above `room` bytes."""
     members = {}
     for name, value in args.items():
-        if type(name) is not str or not is_simple(name) or not is_simple(value):
+        if type(name) is not str or (room := room - len(name) - (len(value) if type(value) is str else 0)) < 0:
+            return ""
+        if not is_simple(name) or not is_simple(value):
             return ""
         members[name] = f"{_string(name)}:{_string(value) if type(value) is str else value}"
     return f"{{{','.join([members[name] for name in sorted(members)] if len(members) > 1 else members.values())}}}"

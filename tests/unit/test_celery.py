@@ -23,6 +23,7 @@ from rota.sched.model.celery_tasks import name_of
 from rota.testing import Sandbox
 from sqlalchemy import text
 
+from tests.unit.test_sizes import repeated
 from tests.waiting import BOUND
 
 
@@ -822,3 +823,10 @@ def test_a_limit_counts_by_an_argument_and_a_rate_limit_holds_for_all_workers(ce
     assert len(outcomes(box.advance(30), "sync")) == 2
     runs = box.advance("5m")
     assert [len(outcomes(runs, name)) for name in ("sync", "slow")] == [1, 2]
+
+
+def test_arguments_far_above_the_limit_are_refused_before_kombu_writes_them(celery, start):
+    start()
+    with pytest.raises(UsageError, match="bytes of JSON or more, the limit is 1048576"):
+        celery.note.delay(repeated(22))
+    celery.note.apply_async(["x" * 3_000_000], compression="zlib")

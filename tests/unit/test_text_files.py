@@ -2,6 +2,7 @@
 
 import gzip
 import io
+from types import SimpleNamespace
 
 import pytest
 from rota.cli.files import text_files
@@ -68,3 +69,12 @@ def test_a_dash_is_stdin_and_a_missing_file_is_named(monkeypatch, tmp_path):
     assert list(text_files.lines("-")) == ["é"]
     with pytest.raises(UsageError, match="missing: No such file"):
         list(text_files.lines(str(tmp_path / "missing")))
+
+
+def test_a_line_without_an_end_is_read_only_up_to_the_limit(monkeypatch):
+    blocks = iter([b"first\n", *[b"x" * 65536] * 2000])
+    stdin = SimpleNamespace(buffer=SimpleNamespace(read=lambda _: next(blocks, b"")))
+    monkeypatch.setattr("sys.stdin", stdin)
+    with pytest.raises(UsageError, match="stdin, line 2: it has more than 23068672 characters: write each job"):
+        list(text_files.lines("-"))
+    assert len(list(blocks)) > 1600

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Any
 from rota.sched.base import deprecation
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
+from rota.sched.base.least_size import least_size
 from rota.sched.base.masks import mask_text
+from rota.sched.base.sizes import FAR
 from rota.sched.base.storable import checked_loads, clean, clean_json, for_jsonb
 from rota.sched.handlers.returns import MisfitError
 from rota.sched.model.attempts import NO_RESULT
@@ -22,21 +24,28 @@ NOT_RETURNED: Any = object()
 _UNSTORABLE = "a NUL character or a lone surrogate, which the store cannot hold"
 
 
+def far_too_large(value: Any) -> str | None:
+    """The size and the limit in words, if a value is far above the limit. Call it before anything else reads the value."""
+    size = least_size(value, FAR * JSON_LIMIT)
+    return f"{size} bytes or more, the limit is {JSON_LIMIT}" if size > FAR * JSON_LIMIT else None
+
+
 def check(returns: Returns, value: Any) -> None:
-    """Raises UsageError if `ctx.result` does not take the value."""
+    """Raises UsageError if `ctx.result` does not take the value. `stored` reports a value that is too large."""
     try:
-        _text(returns, value)
+        if not far_too_large(value):
+            _text(returns, value)
     except (UsageError, TypeError, ValueError, RecursionError) as error:
         raise UsageError(f"ctx.result cannot store {quoted(value)}: {error}") from None
 
 
 def stored(returns: Returns, value: Any) -> tuple[str | None, str | None]:
     """Returns a result as JSON text, and the reason if the store cannot keep it unchanged. `wait` then raises that reason."""
-    if value is None:
-        return None, None
-    if value is NOT_RETURNED:
-        return None if returns.nothing else NO_RESULT, None
+    if value is None or value is NOT_RETURNED:
+        return None if value is None or returns.nothing else NO_RESULT, None
     try:
+        if large := far_too_large(value):
+            return None, f"the result was not stored: it has {large}"
         text = _text(returns, value)
     except Exception as error:  # noqa: BLE001 - the validators and serializers of a user's class may raise anything
         cause = error if isinstance(error, MisfitError) else f"it is not JSON: {error}"
@@ -74,6 +83,8 @@ def committable(text: str | None) -> str:
 
 def checkpoint(value: Any) -> str:
     """Returns a checkpoint as JSON text that every store returns alike. Raises UsageError if there is none."""
+    if large := far_too_large(value):
+        raise UsageError(f"the checkpoint has {large}: store the data elsewhere")
     try:
         loaded = checked_loads(json.dumps(value, allow_nan=False))
     except (TypeError, ValueError, RecursionError) as error:

@@ -23,6 +23,7 @@ from rota.contrib.celery import commits, delivery, ends, messages, sending
 from rota.contrib.celery.sending import SENDER, Sender, Sent
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
 from rota.sched.base.json_schema import check_json
+from rota.sched.base.least_size import least_size
 from rota.sched.base.storable import clean
 from rota.sched.client import default
 from rota.sched.handlers.exceptions import Cancel, NoRetry, RetryAfter, Snooze
@@ -189,7 +190,7 @@ def _again(task: Any, sent: Sent) -> Exception:
 def _for_history(value: Any, text: str | None) -> Any:
     if value is None or type(value) in {bool, int, float, str, list, dict}:
         with suppress(UsageError, TypeError, ValueError, RecursionError):
-            if len(json.dumps(value)) <= _LONGEST_RESULT:
+            if least_size(value, _LONGEST_RESULT) <= _LONGEST_RESULT and len(json.dumps(value)) <= _LONGEST_RESULT:
                 check_json(value, "result")
                 return value
     return clean(text or "")

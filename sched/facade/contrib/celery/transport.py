@@ -12,19 +12,20 @@ import re
 import sys
 import time
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, wraps
 from importlib import import_module
 from queue import Empty
 from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakSet
 
 from celery import signals
-from kombu import Message, serialization
+from kombu import Message, Producer, serialization
 from kombu.transport import base, virtual
 from rota.contrib.celery import groups, mailboxes, sending
 from rota.contrib.celery.messages import in_protocol_2
 from rota.sched.base.chance import CHANCE
 from rota.sched.base.errors import RotaError, Unreachable, UsageError
+from rota.sched.base.sizes import refuse_far_too_large
 from rota.sched.base.version import __version__
 from rota.sched.client import default
 from rota.sched.model.celery_tasks import name_of
@@ -67,6 +68,25 @@ class _Declared:
 
     def __getitem__(self, place: int) -> Any:
         return getattr(self, ("queue", "message_count", "consumer_count")[place])
+
+
+_unchecked = Producer.publish
+
+
+@wraps(_unchecked)
+def _publish_checked(self: Any, body: Any, *args: Any, **options: Any) -> Any:
+    """Kombu writes the whole JSON before a transport sees a message. A pickle or compression can make a large task fit."""
+    plain = (options.get("serializer") or self.serializer) == "json" and not (
+        options.get("compression") or self.compression
+    )
+    headers, sender = options.get("headers") or {}, sending.SENDER.get()
+    new = "task" in headers and not (sender and sender.task_id == headers.get("id"))  # a retry may store nothing
+    if plain and new and isinstance(getattr(self.connection, "transport", None), Transport):
+        refuse_far_too_large(body, objects=False)
+    return _unchecked(self, body, *args, **options)
+
+
+Producer.publish = _publish_checked
 
 
 class Channel(virtual.Channel):  # type: ignore[misc]  # kombu has no types

@@ -93,7 +93,7 @@ class _UnstorableError(NoRetry):
 
 def _storable(ctx: RunContext, value: Any) -> Any:
     try:
-        value = normalize_json(value)
+        value = value if results.far_too_large(value) else normalize_json(value)
         if reason := results.stored(ctx._attempt.handler.returns, value)[1]:  # noqa: SLF001
             raise ValueError(reason)  # noqa: TRY301 - as the errors of `normalize_json`
     except (TypeError, ValueError, RecursionError) as error:
