@@ -19,6 +19,7 @@ class Write(NamedTuple):
     variables: those of the run, in which SQLAlchemy calls the functions of the user, such as defaults of columns.
     repeatable: one `executemany` for several such writes does the same as a call for each.
     bulk: it inserts into a class of the ORM, and the values are named after attributes. Only a session knows what that means.
+    text: the SQL of a statement of SQLAlchemy.
     """
 
     statement: Any
@@ -26,6 +27,7 @@ class Write(NamedTuple):
     variables: Context | None = None
     repeatable: bool = False
     bulk: bool = False
+    text: str = ""
 
 
 class WriteFailed(Exception):  # noqa: N818 - describes the event

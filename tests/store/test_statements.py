@@ -46,6 +46,10 @@ class Plain(Base):
     day: Mapped[date | None]
     token: Mapped[UUID | None]
     rate = mapped_column(sa.Float(asdecimal=True, decimal_return_scale=2))
+    # SQLAlchemy gives these names to the values in expressions, such as the list in `state.in_(...)`.
+    state_1 = mapped_column(sa.String(50))
+    id_1 = mapped_column(sa.Integer)
+    param_1 = mapped_column(sa.JSON)
 
 
 class Calling(Base):
@@ -65,6 +69,8 @@ VALUES = {
     "day": [date(2027, 2, 28), None],
     "token": [UUID(int=7)],
     "rate": [Decimal("1.25")],
+    "state_1": ["twin", None],
+    "param_1": [{"b": 2}],
 }
 
 
@@ -79,7 +85,16 @@ def draw(dice):
     def row(**more):
         return {key: dice.choice(VALUES[name]) for name, key in keys.items()} | more
 
-    live = column.state.in_(["open", "due"]) if dice.random() < 0.5 else column.id > 0
+    live = dice.choice(
+        [
+            column.id > 0,
+            column.state.in_(["open", "due"]),
+            column.id.not_in([3]),
+            column.state.in_(sa.bindparam("state_1", ["open"], expanding=True)),
+            column.id.in_(sa.select(sa.literal(1)).where(sa.literal(1).in_([1, 2]))),
+        ]
+    )
+    document = {"data": sa.func.coalesce(sa.literal({"c": [3]}, sa.JSON), sa.null())} if model is Plain else {}
     chosen = (column.id == sa.bindparam("which"), live)
     statement, calls = dice.choice(
         [
@@ -89,6 +104,8 @@ def draw(dice):
             lambda: (sa.insert(target).returning(column.id), [row(id=n) for n in ids[:2]]),
             lambda: (sa.insert(target).values(row(id=ids[0])), [None]),
             lambda: (sa.insert(target).values([row(id=n) for n in ids[:2]]), [None]),
+            lambda: (sa.insert(target).values(document), [{"id": n} for n in ids[:2]]),
+            lambda: (sa.update(target).where(live).values(row() | document), [None]),
             lambda: (sa.update(target).where(*chosen).values(row()), [{"which": n} for n in (1, 2, 7)]),
             lambda: (sa.update(target).where(*chosen), [row(which=n) for n in (1, 2)]),
             lambda: (sa.update(target).where(live), [[row(id=n) for n in (2, 3)]]),
@@ -141,6 +158,9 @@ async def test_a_write_leaves_the_same_rows_as_a_session(place, seed):
                 ctx.write(statement, parameters)
         except UsageError:
             continue
+        except sa.exc.CompileError:  # some names clash in a session, too
+            assert expected is None
+            continue
         finally:
             CURRENT.reset(before[0]), company.reset(before[1])
         if n % 3:
@@ -154,3 +174,22 @@ async def test_a_write_leaves_the_same_rows_as_a_session(place, seed):
     Base.metadata.drop_all(engine)
     engine.dispose()
     assert compared == COMPARED
+
+
+@on_every_store
+async def test_a_write_has_a_copy_of_a_list_whose_name_is_that_of_a_column(place):
+    worker, states, table = Worker(place), ["open"], Plain.__table__
+    Base.metadata.drop_all(place.engine)
+    Base.metadata.create_all(place.engine)
+    refill(place.engine)
+    statement, runs = (
+        table.update().where(table.c.state.in_(sa.bindparam("state_1", states, expanding=True))),
+        worker.begin(2),
+    )
+    for ctx, cents, then in zip(runs, (1, 2), ("due", "paid"), strict=True):
+        ctx.write(statement, {"cents": cents})
+        states[0] = then
+    await worker.commit(runs)
+    found = place.sql("select cents from plain where state_1 is null order by id")
+    Base.metadata.drop_all(place.engine)
+    assert (worker.errors, found) == ({}, [1, 2, 5])

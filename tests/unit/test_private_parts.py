@@ -65,7 +65,7 @@ PUBLIC_MODULES = [
     r"pymysql\.constants(\.\w+)?",
     r"rich\.\w+",
     r"starlette\.\w+",
-    r"sqlalchemy\.(dialects(\.\w+)?|event|exc|ext\.(asyncio|compiler)|orm|schema|sql\.compiler)",
+    r"sqlalchemy\.(dialects(\.\w+)?|event|exc|ext\.(asyncio|compiler)|orm|schema|sql\.(compiler|visitors))",
     r"collections\.abc",
     r"concurrent\.futures",
     r"http\.\w+",

@@ -16,9 +16,11 @@ from weakref import WeakKeyDictionary
 
 from rota.sched.base.arguments import quoted
 from rota.sched.base.errors import UsageError
+from rota.sched.base.least_size import least_size
+from rota.sched.base.sizes import FAR
 from rota.sched.model import sql_text
 from rota.sched.store.user_writes import Write
-from rota.workers.attempts.handover import Pending, check_limits
+from rota.workers.attempts.handover import MOST_BYTES, Pending, check_limits
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -59,10 +61,14 @@ def of_statement(statement: Any, parameters: object, dialect: sa.Dialect) -> Pen
             raise UsageError(f"ctx.write cannot update by primary key, as a session does with a list: {_BY_HAND}")
         given = {known.attributes.get(name, name): value for name, value in row.items()}
         changing = {name: value for name, value in known.values.items() if type(value) not in _FIXED}
-        values, own = {name: _copy(value, name) for name, value in {**changing, **given}.items()}, statement
-        if changing and known.attributes:  # the parameters of a bulk insert replace nothing in the statement
-            own = _with_values(statement, {name: values.pop(name) for name in changing if name not in given})
-        found.writes.append(Write(own, values, variables, known.repeatable, bool(known.attributes)))
+        copies = {name: _copy(value, name) for name, value in changing.items()}
+        # A parameter with the name of a column sets that column, and those of a bulk insert replace nothing in the statement.
+        inside = {
+            id(changing[name]): copies.pop(name) for name in changing if known.attributes or name in known.columns
+        }
+        own = _with_copies(statement, inside) if inside else statement
+        values = copies | {name: _copy(value, name) for name, value in given.items()}
+        found.writes.append(Write(own, values, variables, known.repeatable, bool(known.attributes), known.text))
         found.size += sum(map(_size, {**known.values, **values}.values())) + (0 if found.size else len(known.text))
     return found
 
@@ -74,6 +80,7 @@ class _Inspected(NamedTuple):
     repeatable: as in `Write`.
     attributes: the attribute that each parameter sets, if this is a bulk insert of the ORM.
     by_key: it updates a class of the ORM, and a parameter is a primary key.
+    columns: the keys of the columns of its table.
     """
 
     text: str
@@ -81,6 +88,7 @@ class _Inspected(NamedTuple):
     repeatable: bool
     attributes: dict[str, str]
     by_key: bool
+    columns: frozenset[str]
 
 
 _INSPECTED: WeakKeyDictionary[Any, dict[object, _Inspected]] = WeakKeyDictionary()
@@ -112,14 +120,25 @@ def _inspect(statement: Any, keys: tuple[str, ...], dialect: sa.Dialect) -> _Ins
         raise UsageError(f"ctx.write would update all rows of {mapper.class_.__name__}, not one by its key: {_BY_HAND}")
     by_key = updates and any(column.key in keys for column in mapper.primary_key)
     values = {name: bind.value for name, bind in binds.items() if bind.value is not None and not bind.required}
-    known[keys, dialect.name] = _Inspected(text, values, _is_repeatable(compiled), attributes, by_key)
+    own = frozenset(() if isinstance(statement, sa.TextClause) else statement.table.columns.keys())
+    known[keys, dialect.name] = _Inspected(text, values, _is_repeatable(compiled), attributes, by_key, own)
     return known[keys, dialect.name]
 
 
-def _with_values(insert: Any, values: dict[str, Any]) -> Any:
-    if not values.keys() <= set(insert.table.columns.keys()):
-        raise UsageError(f"ctx.write cannot copy the values inside the expressions of this insert(): {_BY_HAND}")
-    return insert.values({insert.table.columns[name]: value for name, value in values.items()})
+def _with_copies(statement: Any, copies: Mapping[int, Any]) -> Any:
+    """The statement with a copy in the place of each value. `copies` has them by the ids of the values."""
+    from sqlalchemy.sql.visitors import cloned_traverse  # noqa: PLC0415 - the engine has imported it
+
+    missing = set(copies)
+
+    def replace(bind: Any) -> None:
+        missing.discard(id(bind.value))
+        bind.value = copies.get(id(bind.value), bind.value)
+
+    own = cloned_traverse(statement, {"maintain_key": True, "detect_subquery_cols": True}, {"bindparam": replace})
+    if missing:
+        raise UsageError(f"ctx.write cannot copy the values inside the expressions of this statement: {_BY_HAND}")
+    return own
 
 
 def _attributes(mapper: Any, keys: Iterable[str]) -> dict[str, str]:
@@ -173,6 +192,12 @@ def _check_names(needed: Iterable[str], given: Collection[str], used: Collection
 def _copy(value: Any, name: str) -> Any:
     if type(value) in _FIXED:
         return value
+    if (
+        size := least_size(
+            value if isinstance(value, memoryview) else getattr(value, "obj", value), FAR * MOST_BYTES, objects=False
+        )
+    ) > FAR * MOST_BYTES:
+        check_limits(0, size)
     try:
         return bytes(value) if isinstance(value, memoryview) else copy.deepcopy(value)
     except Exception as error:  # noqa: BLE001 - a user's class may raise anything
