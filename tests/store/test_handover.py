@@ -228,14 +228,32 @@ async def test_the_runs_of_a_group_do_not_share_their_session_and_keep_its_limit
 
 
 @on(MARIADB)
-async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, place, request):
-    if "MariaDB" not in place.sql("select version()")[0]:
-        request.applymarker(pytest.mark.xfail(strict=True, reason="on MySQL, the runs of a group share variables"))
+async def test_a_variable_of_one_run_does_not_reach_the_others_of_its_group(worker, place):
     runs = worker.begin(3)
     for n, (ctx, value) in enumerate(zip(runs, ("@cents", "@cents := 7", "@cents"), strict=True)):
         ctx.write(f"insert into charge values ({n}, {value})")
     await worker.commit(runs)
     assert place.sql("select cents from charge order by id") == [None, 7, None]
+
+
+@on(MARIADB)
+@pytest.mark.parametrize("variable", ["@cents", "@`the cents`", "@'cents'"])
+async def test_a_variable_lasts_for_all_writes_of_its_run(worker, place, variable):
+    charge, runs = sa.table("charge", sa.column("id"), sa.column("cents")), worker.begin(2)
+    for n, (ctx, value) in enumerate([(runs[0], f"{variable} := 7"), (runs[0], variable), (runs[1], variable)]):
+        ctx.write(charge.insert().values(id=n, cents=sa.literal_column(value)))
+    await worker.commit(runs)
+    assert place.sql("select cents from charge order by id") == [7, 7, None]
+
+
+@on(MARIADB)
+async def test_a_variable_of_a_trigger_does_not_reach_the_other_runs(worker, place):
+    place.sql("create trigger counted before insert on charge for each row set new.cents = (@n := coalesce(@n, 0) + 1)")
+    runs = worker.begin(2)
+    for n, ctx in enumerate([runs[0], *runs]):
+        ctx.write(f"insert into charge values ({n}, 0)")
+    await worker.commit(runs)
+    assert place.sql("select cents from charge order by id") == [1, 2, 1]
 
 
 @on(POSTGRES)

@@ -11,7 +11,6 @@ import sqlalchemy as sa
 from rota.sched.base import extras
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
-from rota.sched.model.sql_text import SqlText
 from rota.sched.store.common.changes import carry_out
 from rota.sched.store.protocol import PATIENCE
 from rota.sched.store.sql import (
@@ -61,7 +60,8 @@ from rota.sched.store.sql.link import (
 )
 from rota.sched.store.sql.migrate import creation_sql, upgrade
 from rota.sched.store.sql.mysql_watch import ProcessList, watch
-from rota.sched.store.user_writes import Write
+from rota.sched.store.sql.user_variables import FAIL_IF_SET, RESTORE, execute_restoring
+from rota.sched.store.user_writes import Write, execute_each
 from sqlalchemy import exc
 from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
 
@@ -77,10 +77,6 @@ if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine
 
 T = TypeVar("T")
-_ONE_ROW = (
-    "select (select 1 union all select 1 from information_schema.user_variables where variable_value is not null)"
-)
-_NO_VARIABLES = SqlText(_ONE_ROW, (_ONE_ROW,), ())
 
 
 class SqlStore(Base):
@@ -385,8 +381,13 @@ class SqlStore(Base):
 
     @staticmethod
     def between_runs(connection: sa.Connection) -> list[Write]:
-        """MariaDB cannot reset a session inside a transaction. So a run that sets a variable fails its group, and then commits alone."""
-        return [Write(_NO_VARIABLES, ())] if getattr(connection.dialect, "is_mariadb", False) else []
+        if connection.dialect.name not in MYSQL:
+            return []
+        return [FAIL_IF_SET if getattr(connection.dialect, "is_mariadb", False) else RESTORE]
+
+    @staticmethod
+    def execute_writes(connection: sa.Connection, writes: Sequence[Write]) -> None:
+        (execute_restoring if writes and writes[-1] is RESTORE else execute_each)(connection, writes)
 
     @staticmethod
     def drive(connection: sa.Connection, txn: Transaction[T]) -> T:
