@@ -14,7 +14,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rota.sched.base.arguments import quoted
-from rota.sched.base.durations import rfc3339, utc
+from rota.sched.base.durations import rfc3339, shifted, utc
 from rota.sched.base.errors import UsageError
 from rota.sched.model.states import STATES
 from rota.sched.timing.backlog import Backlog
@@ -99,6 +99,7 @@ class Backfill(NamedTuple):
     due_from: the earliest due time of the next run.
     tick_due: whether the schedule had a due tick during the last batch, whose lock may have kept a scheduler from claiming it.
     glance: a dry run reads only the history since the start of the range. After a change of the clock, a tick can then be unknown.
+    continued: an earlier batch had the first ticks of the range.
     """
 
     job: str
@@ -111,6 +112,7 @@ class Backfill(NamedTuple):
     due_from: datetime | None = None
     tick_due: bool = False
     glance: bool = False
+    continued: bool = False
 
 
 class Recorded(NamedTuple):
@@ -164,6 +166,18 @@ def times_since(changes: Sequence[Mapping[str, Any]]) -> str:
         return str(retimed[-1])
     lost = changes and changes[0].get("version", 1) - (changes[0]["did"] == "changed") > 1
     return str(changes[0]["at"]) if lost else ""
+
+
+def no_ticks(schedule: Schedule, first: str, gaps: Iterable[Gap], job: Mapping[str, Any]) -> set[Gap]:
+    """The gaps that only mark the submit or change from which an interval counts. Its first tick is one interval later.
+
+    first: the first tick of the range. A range that goes back further asks for earlier intervals, and those must have no hole.
+    """
+    if schedule.every is None or schedule.start is not None:
+        return set()
+    submit = job["created_at"] if job["created_at"] < shifted(first, max(schedule.every, 1)) else ""
+    origin = first if first == times_since(job["changes"]) else submit
+    return {gap for gap in gaps if gap.reason == UNKNOWN and gap.scheduled_for <= origin}
 
 
 def pause_at(changes: Sequence[Mapping[str, Any]], tick: str) -> Mapping[str, Any] | None:

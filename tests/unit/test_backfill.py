@@ -94,6 +94,29 @@ def test_the_reason_of_a_tick_during_a_pause_is_the_pause(box):
     assert (gap.reason, gap.detail[:45]) == ("pause", "ops had paused the job at 2030-03-27T12:00:00")
 
 
+def test_an_interval_has_no_tick_at_its_submit_or_at_its_change(box):
+    miss(box, every("1d"), "3d")
+    assert backfilled(box, "2030-03-27", "2030-03-29") == ["03-28 12:00", "03-29 12:00"]
+    box.advance("1h")
+    box.client.update("nightly", every="7h")
+    box.advance("8h")
+    found = box.client.backfill("nightly", "2030-03-30T13:00:00Z", "2030-03-31")
+    assert (found.ticks, found.gaps) == (1, [])
+
+
+def test_a_short_interval_has_no_ticks_in_the_second_before_its_submit(box):
+    box.advance(0.7)
+    miss(box, every(0.2), "1h")
+    assert reasons(box, START, START + timedelta(seconds=1)) == ["pause"]
+
+
+@pytest.mark.parametrize("portion", [2, 1000])
+def test_the_intervals_before_a_submit_have_no_hole(box, monkeypatch, portion):
+    monkeypatch.setattr(steps, "PORTION", portion)
+    miss(box, every("1d"), "3d")
+    assert reasons(box, "2030-03-25", "2030-03-28") == ["unknown"] * 3 + ["pause"]
+
+
 def test_ticks_before_a_change_of_the_times_are_unknown_even_if_the_record_has_lost_it(box):
     miss(box, cron("0 2 * * *"))
     box.client.update("nightly", overlap="skip")

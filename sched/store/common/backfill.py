@@ -56,6 +56,8 @@ def next_batch(store: Statements, how: Backfill) -> Steps[tuple[Backfilled, Back
     keep, now = (yield from store.kept_seconds()), (yield from store.clock())
     kept_from = "" if keep is None else shifted(rfc3339(now), -keep)[:10]  # stores drop whole days
     batch.gaps, batch.left = rules.find_gaps(texts, rows, job["changes"], kept_from)
+    if not how.continued and (unreal := rules.no_ticks(schedule, texts[0], batch.gaps, job)):
+        batch.gaps, batch.ticks = [gap for gap in batch.gaps if gap not in unreal], batch.ticks - len(unreal)
     if how.spacing:  # the rate also counts the runs of an interrupted backfill
         how = rules.after(how, [row.at for row in rows if row.backfilled and row.state in STATES])
     fills = rules.fills([gap for gap in batch.gaps if how.unknown or gap.reason != UNKNOWN], how, now)
@@ -64,7 +66,7 @@ def next_batch(store: Statements, how: Backfill) -> Steps[tuple[Backfilled, Back
     batch.runs = [RunKey(job_id, fill.tick) for fill in fills]
     rest = rules.after(how, [fill.due_at for fill in fills])._replace(job=job_id, start=rfc3339(ticks[-1]), end=end)
     due = not job["paused"] and job["next_run_at"] <= rfc3339((yield from store.clock()))
-    return batch, rest._replace(tick_due=due) if len(ticks) > PORTION else None
+    return batch, rest._replace(tick_due=due, continued=True) if len(ticks) > PORTION else None
 
 
 def _schedule(job_id: str, job: Row) -> Schedule:

@@ -141,6 +141,12 @@ def test_a_backfill_leaves_dead_ticks_to_a_redrive_and_runs_cancelled_and_discar
     assert [each.key for each in outage.begin()] == again.runs
 
 
+def test_the_submit_of_an_interval_is_no_tick(outage: _Outage) -> None:
+    outage.happen()
+    found = outage.backfill(f"{shifted(outage.start, -3600)[:19]}Z", unknown=True)
+    assert (found.ticks, [key.scheduled_for for key in found.runs]) == (5, outage.ticks)
+
+
 def test_ticks_without_a_record_are_unknown_and_need_the_flag(outage: _Outage) -> None:
     outage.happen()
     earlier = shifted(outage.start, -7200)
