@@ -28,7 +28,7 @@ dead: dead runs, the latest death first.
 cause: the causes of the latest deaths, by queue and handler (`causes`).
 history: ended runs, the latest end first.
 day: days of history up to today, the oldest first. Each has estimates of its `rows` and `bytes`, and `goes_at`, the time when
-it is dropped.
+it is dropped, which is None for a table that someone has detached.
 """
 
 

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import threading
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
 
 import psycopg
 import pytest
-from rota.sched.model.attempts import End
+from rota import Client
+from rota.sched.model.attempts import NO_RESULT, End
 from rota.sched.model.job import KEY_RECHECK_SECONDS, KEY_SECONDS
 from rota.sched.store import open_store
 from rota.sched.store.conformance import House
-from rota.sched.store.postgres.create_history_days import make_history
+from rota.sched.store.postgres.create_history_days import make_days, make_history
+from rota.sched.store.postgres.reading import lists
 from rota.sched.store.postgres.upkeep import drop_old_history
+from rota.sched.store.transaction import transaction
 
 from tests.clock import clock_of
 from tests.field.conftest import make_role  # noqa: F401 - a fixture
@@ -85,6 +88,68 @@ def test_a_drop_waits_only_briefly_for_a_new_reader(house, reader, monkeypatch):
     again(house)
     assert results(house)["why"][OLD] == "it was in use just now"
     assert house.sql(THERE) == [(True,)]
+
+
+DETACH = f"alter table rota.history detach partition rota.history_{OLD}"
+
+
+def test_a_detached_day_is_kept_and_is_not_late(house):
+    old_day(house)
+    house.sql(DETACH)
+    assert again(house) == []
+    assert house.sql(f"select count(*) from rota.history_{OLD}") == [(1,)]
+    assert house.run(house.store.status()).history["late"] == []
+    assert house.find("day")[0]["goes_at"] is None
+
+
+def test_a_day_whose_detach_was_interrupted_is_kept(house, reader, store_url):
+    old_day(house)
+    reader.execute(READ)
+    with psycopg.connect(store_url, autocommit=True) as keeper:
+        keeper.execute("set lock_timeout = '200ms'")
+
+        def interrupted():
+            with pytest.raises(psycopg.errors.LockNotAvailable):
+                keeper.execute(f"{DETACH} concurrently")
+            return house.sql("select 1 from pg_inherits where inhdetachpending")
+
+        until(interrupted)
+    reader.rollback()
+    assert (again(house), house.sql(THERE)) == ([], [(True,)])
+
+
+def test_a_day_that_is_detached_during_a_round_is_kept(house):
+    old_day(house)
+    assert house.run(drop_old_history.old_days(KEEP)) == [OLD]
+    house.sql(DETACH)
+    house.run(drop_old_history._drop_unread(OLD))
+    assert house.sql(THERE) == [(False,)]
+
+
+def test_an_interrupted_drop_is_finished_in_the_next_round(house, store_url):
+    old_day(house)
+    with psycopg.connect(store_url) as scheduler:
+        steps, rows = drop_old_history._drop_unread(OLD).steps(), None
+        with suppress(StopIteration):
+            while True:
+                query = steps.send(rows)
+                cursor = scheduler.execute(query.sql, query.params)
+                rows = cursor.fetchall() if cursor.description else []
+        assert scheduler.execute(THERE).fetchall() == []
+        scheduler.rollback()
+    again(house)
+    assert house.sql(THERE) == []
+
+
+def test_a_detached_day_that_is_needed_again_is_not_attached(house):
+    *_, begun = house.started()
+    house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
+    ((table, number),) = house.sql("select tableoid::regclass::text, tableoid::bigint from rota.history")
+    house.sql(f"alter table rota.history detach partition {table}")
+    house.run(transaction()(make_days)(-1, 0))
+    assert (house.sql(READ), house.sql(f"select count(*) from {table}")) == ([(0,)], [(0,)])
+    assert house.sql(f"select count(*) from {table}_kept_{number}") == [(1,)]
+    house.sql(f"drop table {table}_kept_{number}")
 
 
 def test_days_are_dropped_through_a_pooler(house, make_pgbouncer):
@@ -187,12 +252,35 @@ def test_retention_catches_up_after_two_weeks_without_a_scheduler(clock):
         assert days[-1] == "20310528"
 
 
-def test_past_days_of_history_do_not_change(clock):
-    """A past day may have been exported already."""
+@pytest.mark.parametrize("days", [1, 9])
+@pytest.mark.parametrize("first", [None, NO_RESULT])
+def test_a_result_that_comes_after_midnight_is_stored(clock, days, first):
     with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house:
         house.run(make_history())
-        *_, begun = house.started()
-        house.run(house.store.settle([End(begun.key, begun.fence, "succeeded")]))
-        clock.set(datetime(2031, 5, 6, tzinfo=UTC))
-        house.run(house.store.settle([End(begun.key, begun.fence, "completed", result="1")]))
-        assert house.shown(begun.key.job_id).history[0]["result"] is None
+        house.submit(house.job(), house.job())
+        runs = house.begin(house.join("worker"), *house.claim(house.join()))
+        for run in runs:  # the second ends today
+            house.run(house.store.settle([End(run.key, run.fence, "succeeded", result=first)]))
+            clock.set(THEN + timedelta(days=days))
+        before = [house.shown(run.key.job_id).history[0] for run in runs]
+        assert [row["late_result"] for row in before] == [first and "pending"] * 2
+        house.run(house.store.settle([End(run.key, run.fence, "completed", result="1") for run in runs]))
+        after = [house.shown(run.key.job_id).history[0] for run in runs]
+        assert after == [row | {"result": 1, "late_result": None} for row in before]
+
+
+def test_the_list_of_yesterday_has_a_run_once_although_its_result_comes_meanwhile(clock, monkeypatch):
+    monkeypatch.setattr(lists, "DAY_PAGE", 20)
+    monkeypatch.setattr(lists, "BLOCKS", 1)
+    with closing(PostgresTestbed(clock.url)) as bed, closing(House(bed)) as house, Client.open(clock.url) as client:
+        house.run(make_history())
+        house.submit(*(house.job() for _ in range(90)))
+        runs = {run.key.job_id: run for run in house.begin(house.join("worker"), *house.claim(house.join()))}
+        house.run(house.store.settle([End(run.key, run.fence, "succeeded", result=NO_RESULT) for run in runs.values()]))
+        clock.step(timedelta(days=1))
+        seen = []
+        for row in client.runs(day=THEN.date()):
+            seen.append((run := runs[row["job_id"]]).key.job_id)
+            house.run(house.store.settle([End(run.key, run.fence, "completed", result=f'"{"x" * 300}"')]))
+        assert sorted(seen) == sorted(runs)
+        assert {row["result"] for row in client.runs(day=THEN.date())} == {"x" * 300}

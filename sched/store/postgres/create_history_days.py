@@ -21,14 +21,16 @@ AHEAD = 8
 _STORAGE = "autovacuum_freeze_min_age = 0, autovacuum_vacuum_insert_threshold = 10000"
 
 # The lock makes concurrent callers wait. They then find the table.
+# A detached table whose day is needed again gets another name. If it were attached, retention would drop it.
 _MAKE = """
 do $make$ begin
   lock table only rota.history in share update exclusive mode;
+  if not (select relispartition from pg_class where oid = to_regclass('rota.history_{day}')) then
+    execute 'alter table rota.history_{day} rename to history_{day}_kept_' || 'rota.history_{day}'::regclass::oid;
+  end if;
   if to_regclass('rota.history_{day}') is null then
     create table rota.history_{day} (like rota.history including defaults including constraints) with ({storage});
     alter table rota.history_{day} replica identity full;
-  end if;
-  if not (select relispartition from pg_class where oid = 'rota.history_{day}'::regclass) then
     alter table rota.history attach partition rota.history_{day} for values from ('{start}') to ('{end}');
   end if;
 end $make$
@@ -48,6 +50,9 @@ where not exists (select from pg_inherits where inhrelid = to_regclass('rota.his
 TABLES = """pg_class c left join pg_inherits i on i.inhrelid = c.oid and i.inhparent = 'rota.history'::regclass
 where c.relnamespace = 'rota'::regnamespace and c.relkind = 'r' and c.relname ~ '^history_[0-9]{4}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])$'"""
 """All daily tables `c`. `i` is null for tables that are detached from history."""
+
+ATTACHED = "i.inhdetachpending is false"
+"""Whether a table is part of history, and nobody has begun to detach it. Rota detaches none, so all others are there to be kept."""
 
 DAY = "right(c.relname, 8)"
 """The day of a table as YYYYMMDD."""

@@ -275,9 +275,8 @@ NEEDS_NOTE = "!needs "
 
 UNFINISHED = f"(h.result = '{NO_RESULT}' or h.goes_on)"
 """SQL that is true for row `h` of history if a handler's transaction has written it, and the handler's end has not followed."""
-RESULT_MAY_COME = """(ended_at at time zone 'utc')::date = (clock_timestamp() at time zone 'utc')::date
-        and (select m.state from rota.member m where m.id = owner) = 'live'"""
-"""SQL that is true for a row of history to which its worker can still add the result. It does so only in the history of today."""
+RESULT_MAY_COME = "(select m.state from rota.member m where m.id = owner) = 'live'"
+"""SQL that is true for a row of history to which its worker can still add the result."""
 
 MAX_PAUSE = 5.0
 """The longest time between two polls of a scheduler, in seconds."""

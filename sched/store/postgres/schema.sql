@@ -167,7 +167,7 @@ create index run_slots on rota.run (limits) where limits is not null and ready_a
 create index run_held on rota.run (limits, due_at) where ready_at = '9999-12-31 00:00+00';
 create index run_held_until on rota.run (expires_at) where ready_at = '9999-12-31 00:00+00' and expires_at is not null;
 
--- One partition for each day. Only a handler that ends after its block changes its row, on the same day.
+-- One partition for each day. Only a handler that ends after its block changes its row.
 -- create_history_days.py creates the days, and upkeep/drop_old_history.py drops them.
 create table rota.history (
   job_id uuid not null,

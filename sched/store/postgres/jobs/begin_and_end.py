@@ -261,24 +261,33 @@ from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[]) x(i
 where {SAME_RUN} and r.losses > 0 and r.fence is distinct from x.xfence
 """
 
+_ITS_ROW = "h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence"
 
-def _append_to(today: str) -> str:
-    """Updates only today's table of history, because older days may have been exported already. Repeating it adds no second error."""
+
+def _append_to(table: str) -> str:
+    """Adds the ends of handlers to their rows in a table of history. Repeating it adds no second error.
+
+    It returns the positions of the ends that have no row there.
+    """
     return f"""
-update {today} h set goes_on = false, reason = coalesce(h.reason, x.reason),
+with x as (
+  select * from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
+    %(errors)s::jsonb[]) with ordinality x(id, tick, xfence, reason, result, error, n)
+), done as (
+update {table} h set goes_on = false, reason = coalesce(h.reason, x.reason),
   result = coalesce(nullif(h.result, '{NO_RESULT}'), nullif(x.result, '{NO_RESULT}')),
   errors = {with_error("h.errors", "x.error")}
-from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::jsonb[],
-  %(errors)s::jsonb[]) x(id, tick, xfence, reason, result, error)
-where h.job_id >= x.id and h.job_id <= x.id and h.scheduled_for = x.tick and h.fence = x.xfence and h.outcome = 'succeeded'
+from x where {_ITS_ROW} and h.outcome = 'succeeded'
   and ({UNFINISHED} or h.reason is null and x.reason is not null or h.result is null and x.result <> '{NO_RESULT}'
     or x.error is not null and not {IS_SPOILED})
+returning n)
+select n from x where n not in (select n from done) and (select true from {table} h where {_ITS_ROW} limit 1) is null
 """
 
 
 SPOIL = f"""
 with gone as (
-  delete from rota.history where job_id = %(id)s and ended_at > now() - interval '7 days' and scheduled_for = %(tick)s
+  delete from rota.history where job_id = %(id)s and scheduled_for = %(tick)s
     and fence = %(fence)s and outcome = 'succeeded' returning *
 )
 insert into rota.dead ({PAST}, policy, app, predecessor, reported_death, reported_handler, part, died_at, reason, errors)
@@ -470,10 +479,13 @@ def _notify(rows: Iterable[tuple[int, str | None]]) -> Steps[None]:
 
 
 def _append(late: list[End]) -> Steps[None]:
+    """Nearly all rows are in the table of today. Only a handler that works on past midnight costs a search of all days."""
     if late:
         ((table,),) = yield Query(TODAY_TABLE)
         if table:
-            yield Query(_append_to(table), _ends(late))
+            late = [late[n - 1] for (n,) in (yield Query(_append_to(table), _ends(late)))]
+    if late:
+        yield Query(_append_to("rota.history"), _ends(late))
 
 
 def _standings(keys: list[RunKey]) -> Steps[tuple[dict[RunKey, Standing], list[RunKey]]]:

@@ -13,7 +13,7 @@ from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
-from rota.sched.store.postgres.create_history_days import DAY, TABLES
+from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
 from rota.sched.store.postgres.filters import ERROR_TEXTS, ERRORS, conditions, parameters
 from rota.sched.store.postgres.fragments import (
     ALIVE,
@@ -176,8 +176,8 @@ _DAY = {
 }
 # `told` stores the results of the last round of maintenance: how long a day is kept, and why a day could not be dropped.
 DAYS = f"""(
-  select *, (day + 1 + make_interval(secs => (told->>'keep_s')::float8)) at time zone 'utc' as goes_at
-  from (select c.oid, c.reltuples, to_date({DAY}, 'YYYYMMDD') as day, (clock_timestamp() at time zone 'utc')::date as today,
+  select *, case when attached then (day + 1 + make_interval(secs => (told->>'keep_s')::float8)) at time zone 'utc' end as goes_at
+  from (select {ATTACHED} as attached, c.oid, c.reltuples, to_date({DAY}, 'YYYYMMDD') as day, (clock_timestamp() at time zone 'utc')::date as today,
     (select told from rota.duty where name = 'retention') as told from {TABLES}) x
 ) x where day <= today order by day"""
 
@@ -185,9 +185,10 @@ NOW = f"""
 select {tick("clock_timestamp()")}, (select (told->>'keep_s')::float8 from rota.duty where name = 'retention'), (select name from rota.broker_in_use)
 """
 DAY_PAGE = 1000
-"""The most rows in a page of today's history."""
+"""The most rows in a page of a day whose rows can move."""
 EXTENT = """
-select to_regclass(%(table)s) is not null, %(day)s::date >= (clock_timestamp() at time zone 'utc')::date,
+select to_regclass(%(table)s) is not null, %(day)s::date >= (clock_timestamp() at time zone 'utc')::date or exists (
+    select from rota.member where kind = 'worker' and state = 'live' and (started_at at time zone 'utc')::date <= %(day)s::date),
   coalesce(pg_relation_size(to_regclass(%(table)s)) / current_setting('block_size')::int, 0)
 """
 
@@ -344,15 +345,15 @@ def _columns(kind: RowKind, *, whole: bool = False) -> dict[str, str]:
 
 
 def _page(day: str, after: str) -> Steps[Page]:
-    """A page of a day's table. The rows of a past day never move, so they come in storage order, from the block `after` on.
+    """A page of a day's table. The rows come in storage order, from the block `after` on.
 
-    The late result of a handler moves a row of today. So the rows of today come in the order of their keys.
+    The late result of a handler moves its row. So while a worker of that day is alive, the rows come in the order of their keys.
     """
     table = f"rota.history_{date.fromisoformat(day):%Y%m%d}"
-    ((there, today, blocks),) = yield Query(EXTENT, {"table": table, "day": day})
+    ((there, moving, blocks),) = yield Query(EXTENT, {"table": table, "day": day})
     if not there:
         raise NotFound(f"there is no history of {day}: `rota export --list` shows the days that are kept")
-    if " " in after or (today and not after):
+    if " " in after or (moving and not after):
         return (yield from _next_page("history", Filter(page=DAY_PAGE, after=after), table, "asc"))
     first = int(after or 0)
     last = min(first + BLOCKS, blocks)

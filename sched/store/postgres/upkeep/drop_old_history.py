@@ -2,7 +2,7 @@
 
 A day of history is dropped with its table. DROP TABLE briefly needs an exclusive lock on all of history. While it waits for a
 reader, ending runs wait behind it. So a day stays if a transaction older than a second has history open, and DROP TABLE waits
-at most 0.1 s for its lock.
+at most 0.1 s for its lock. The drop is one transaction, so an interrupted one leaves the day attached for the next round.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rota.sched.base.durations import duration_text
 from rota.sched.base.errors import RotaError
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
-from rota.sched.store.postgres.create_history_days import AHEAD, DAY, TABLES, make_days, older_than
+from rota.sched.store.postgres.create_history_days import AHEAD, ATTACHED, DAY, TABLES, make_days, older_than
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -60,7 +60,8 @@ FORGET_WITH_JOBS = [
     )
 ]
 
-STALE = f"select {DAY} from {TABLES} and {older_than('%s')} order by 1"
+STALE = f"select {DAY} from {TABLES} and {ATTACHED} and {older_than('%s')} order by 1"
+DETACHED = f"select 1 from {TABLES} and {DAY} = %s and not {ATTACHED}"
 
 # Members that end runs also lock history, but for less than a second. Postgres may hide the start of another user's session.
 READER = f"""
@@ -111,6 +112,9 @@ def _drop_unread(day: str) -> Steps[str | None]:
     if readers := (yield Query(READER, [day])):
         return str(readers[0][0])
     yield Query("set local lock_timeout = '100ms'")
+    yield Query("lock table only rota.history in share update exclusive mode")  # a detach needs it, too
+    if (yield Query(DETACHED, [day])):
+        return "it was detached just now"
     yield Query(f"drop table if exists rota.history_{day}")
     return None
 
