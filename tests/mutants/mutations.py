@@ -1262,10 +1262,15 @@ MUTATIONS = (
     Mutation(
         "statement-shares-its-parameters",
         0,
-        (Edit(RECORDING, "{name: _copy(value, name) for", "{name: value for"),),
+        (Edit(RECORDING, "copies | {name: _copy(value, name) for", "copies | {name: value for"),),
         (COPIED,),
     ),
-    Mutation("statement-shares-its-own-values", 0, (Edit(RECORDING, "{**changing, **given}", "given"),), (COPIED,)),
+    Mutation(
+        "statement-shares-its-own-values",
+        0,
+        (Edit(RECORDING, "copies = {name: _copy(value, name) for", "copies = {name: value for"),),
+        (COPIED,),
+    ),
     Mutation(
         "values-are-copied-shallowly",
         0,
