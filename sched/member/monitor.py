@@ -163,18 +163,23 @@ def open_port(address: str, collector: Any, problems: Callable[[], Mapping[str, 
     return server
 
 
+def host_and_port(address: str, variable: str = "ROTA_METRICS", lowest: int = 1) -> tuple[str, int]:
+    """Splits an address to listen on. Raises UsageError if it is invalid."""
+    host, _, port = address.rpartition(":")
+    if not port.isdecimal() or not lowest <= int(port) < 65_536:
+        raise UsageError(f"{variable} is {address!r}: give HOST:PORT, such as 127.0.0.1:9464")
+    return host.strip("[]") or "127.0.0.1", int(port)
+
+
 def _listen(address: str, handler: type[BaseHTTPRequestHandler]) -> ThreadingHTTPServer:
     """Opens the address, or one of the ports after it if other members use them."""
-    host, _, port = address.rpartition(":")
-    host = host.strip("[]") or "127.0.0.1"
-    if not port.isdecimal() or not 0 < int(port) < 65_536:
-        raise UsageError(f"ROTA_METRICS is {address!r}: give HOST:PORT, such as 127.0.0.1:9464")
+    host, port = host_and_port(address)
 
     class Server(ThreadingHTTPServer):
         address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
 
     problem = "all ports are in use"
-    for number in range(int(port), min(65_536, int(port) + PORTS)):
+    for number in range(port, min(65_536, port + PORTS)):
         try:
             return Server((host, number), handler)
         except OSError as error:

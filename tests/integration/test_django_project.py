@@ -134,6 +134,40 @@ def test_the_system_check_gives_the_remedy_for_a_setting(tmp_path, setting, reme
 
 
 @pytest.mark.parametrize(
+    ("setting", "remedy"),
+    [
+        ({"BROKER": "redis://:hunter2@127.0.0.1"}, "not amqp or amqps"),
+        ({"BROKER": "amqp://me:hunter2@127.0.0.1:x/"}, "port is not a number"),
+        ({"BROKER": "store"}, "keeps messages in Postgres"),
+        ({"STORE": "jdbc:postgresql://127.0.0.1/jobs"}, "Begin the URL with postgresql://"),
+        ({"BROKER_MANAGEMENT": "127.0.0.1:15672"}, "give a URL such as"),
+        ({"METRICS": "127.0.0.1"}, "give HOST:PORT"),
+        ({"WEB": "127.0.0.1:99999"}, "give HOST:PORT"),
+        ({"APP": "django_till.apq:app"}, "has no module 'apq'"),
+    ],
+    ids=["scheme", "port", "no postgres", "store", "management", "metrics", "web", "module"],
+)
+def test_the_system_check_finds_a_value_that_a_command_would_refuse(tmp_path, setting, remedy):
+    output = Till(tmp_path).manage("check", TILL_ROTA=json.dumps(setting))
+    assert remedy in output
+    assert "hunter2" not in output
+
+
+def test_the_system_check_reads_the_variables_that_the_setting_leaves_open(tmp_path):
+    till, setting = Till(tmp_path), json.dumps({"BEAT": 20, "BROKER": "amqp://127.0.0.1:1/"})
+    assert "rota.W001" not in till.manage("check", TILL_ROTA=setting, ROTA_LEASE="60", ROTA_BROKER="redis://")
+    assert "not amqp or amqps" in till.manage("check", ROTA_BROKER="redis://")
+
+
+@pytest.mark.parametrize(
+    ("change", "remedy"), [('{"QUEUES": "mail"}', "give a list of names"), ('{"OPTIONS": ["ATTEMPTS"]}', "give a dict")]
+)
+def test_the_system_check_refuses_a_key_of_the_backend_that_has_the_wrong_type(tmp_path, change, remedy):
+    (tmp_path / "more.py").write_text(f"from django_till.settings import *\nTASKS['default'] |= {change}")
+    assert remedy in Till(tmp_path).manage("check", "--settings=more", f"--pythonpath={tmp_path}", code=1)
+
+
+@pytest.mark.parametrize(
     ("change", "warning"),
     [
         ('DATABASES["other"]["ATOMIC_REQUESTS"] = True', "With ATOMIC_REQUESTS"),
@@ -184,6 +218,64 @@ with Sandbox(eager=True) as sandbox: print(sandbox.client.wait(note.call().submi
 
 def test_the_system_check_refuses_an_unknown_option_of_the_backend(tmp_path):
     assert "use ATTEMPTS, TIMEOUT" in Till(tmp_path).manage("check", code=1, TILL_OPTIONS='{"RETRIES": 3}')
+
+
+DJANGO_6 = """
+import pathlib, django.utils, django_tasks
+from django_till.settings import *
+
+if django.VERSION < (6,):  # a renamed copy of the backport stands in for django.tasks
+    here, backport = pathlib.Path(__file__).parent / "six", pathlib.Path(django_tasks.__file__).parent
+    for file in backport.rglob("*.py"):
+        (copy := here / "tasks" / file.relative_to(backport)).parent.mkdir(parents=True, exist_ok=True)
+        copy.write_text(file.read_text().replace("django_tasks", "django.tasks").replace("version(__name__)", "version"))
+    (here / "json.py").write_text("from django.tasks.utils import normalize_json")
+    django.__path__.append(str(here))
+    django.utils.__path__.append(str(here))
+"""
+HEARD = """
+from {package} import default_task_backend, exceptions, signals, task
+import mine
+from rota.contrib.django.testing import Sandbox
+
+for name in ("enqueued", "started", "finished"):
+    getattr(signals, f"task_{{name}}").connect(lambda name=name, **_: print(name), weak=False)
+with Sandbox() as sandbox:
+    mine.work.enqueue()
+    sandbox.run_due()
+    try:
+        default_task_backend.get_result("none")
+    except exceptions.TaskResultDoesNotExist:
+        print("missing")
+try:
+    mine.work.using(queue_name="unlisted")
+except exceptions.TaskException:
+    print("invalid")
+"""
+
+
+@pytest.mark.parametrize("package", ["django.tasks", "django_tasks"])
+def test_signals_and_errors_reach_the_users_of_either_package_if_django_6_has_the_backport_too(tmp_path, package):
+    (tmp_path / "more.py").write_text(DJANGO_6)
+    (tmp_path / "mine.py").write_text(f"from {package} import task\n@task\ndef work(): pass")
+    words = "shell", "-v0", "-c", HEARD.format(package=package), "--settings=more", f"--pythonpath={tmp_path}"
+    assert Till(tmp_path).manage(*words).split() == ["enqueued", "started", "finished", "missing", "invalid"]
+
+
+def test_a_backend_that_allows_every_queue_stores_no_task_where_no_worker_looks(tmp_path):
+    (tmp_path / "more.py").write_text("from django_till.settings import *\nTASKS['default']['QUEUES'] = []")
+    code = """from rota.contrib.django.testing import Sandbox; from django_till.tasks import echo
+with Sandbox() as sandbox:
+    results = [echo.using(queue_name=queue).enqueue() for queue in ("other", "queue-of-a-handler")]
+    print(*sorted(job["queue"] for job in sandbox.client.jobs()))
+    sandbox.run_due()
+    for result in results:
+        result.refresh()
+        print(result.status, echo.get_result(result.id).task.queue_name)"""
+    setup = "from django_till.app import app; app.handler(name='h', queue='queue-of-a-handler')(lambda: None)\n"
+    output = Till(tmp_path).manage("shell", "-v0", "-c", setup + code, "--settings=more", f"--pythonpath={tmp_path}")
+    assert output.startswith("default queue-of-a-handler\nSUCCESSFUL other\nSUCCESSFUL queue-of-a-handler\n")
+    assert "no worker serves the queue 'other'" in output
 
 
 # Handlers and tasks in `manage.py rota dev`.

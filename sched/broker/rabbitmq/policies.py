@@ -93,7 +93,7 @@ def find_policies(address: BrokerAddress, management: str, ack_timeout: float) -
     management: its URL. If that is empty, the API is on the default port of the broker's hosts.
     """
     if management:
-        return _ask(address, _checked(management), GIVEN_TIMEOUT, ack_timeout)
+        return _ask(address, management_url(management), GIVEN_TIMEOUT, ack_timeout)
     *others, last = (_default_url(node) for node in address.nodes())
     for url in others:
         with suppress(Unreachable):
@@ -101,7 +101,8 @@ def find_policies(address: BrokerAddress, management: str, ack_timeout: float) -
     return _ask(address, last, TIMEOUT, ack_timeout)
 
 
-def _checked(text: str) -> SplitResult:
+def management_url(text: str) -> SplitResult:
+    """Raises UsageError unless the text is the URL of an HTTP server."""
     with suppress(ValueError):
         url = urlsplit(text.strip())
         if url.scheme in {"http", "https"} and url.hostname and url.port != 0:

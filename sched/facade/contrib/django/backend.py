@@ -7,12 +7,21 @@ from __future__ import annotations
 
 import logging
 import re
-from functools import cache
+from collections.abc import Mapping
+from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
 from django.core import checks
 from rota.contrib.django import config, installed_modules, submitting, task_results
-from rota.contrib.django.tasks_api import BaseTaskBackend, InvalidTask, backends, base, exceptions, signals
+from rota.contrib.django.tasks_api import (
+    BaseTaskBackend,
+    InvalidTask,
+    TaskResultDoesNotExist,
+    backends,
+    base,
+    exceptions,
+    send,
+)
 from rota.sched.apps.load_app import find_app
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
@@ -37,10 +46,16 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
     supports_get_result = True
     supports_priority = False
 
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        super().__init__(alias, params)
+        self._given_queues = params.get("QUEUES")
+
     @property
     def handler_options(self) -> dict[str, Any]:
         """The OPTIONS as those of a handler. As in Django's own backends, a task has one attempt by default."""
         try:
+            if not isinstance(self.options, Mapping):
+                raise UsageError(f'it is {self.options!r}: give a dict, such as {{"ATTEMPTS": 3}}')  # noqa: TRY301
             for name in self.options:
                 if name not in _OPTIONS:
                     raise UsageError(f"{name!r} is unknown: use {', '.join(_OPTIONS)}")  # noqa: TRY301
@@ -55,6 +70,8 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
     def check(self, **_options: Any) -> list[Any]:
         try:
             _ = self.handler_options
+            if isinstance(self._given_queues, str):  # Django takes each letter for a queue
+                raise UsageError(f'TASKS["{self.alias}"]["QUEUES"] is {self._given_queues!r}: give a list of names')  # noqa: TRY301
             for queue in self.queues:
                 check_name(queue, f'in TASKS["{self.alias}"]["QUEUES"], the queue')
         except UsageError as error:
@@ -63,7 +80,10 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
 
     def validate_task(self, task: Any) -> None:
         """Django calls this for each task that it creates, so workers learn of their tasks here."""
-        super().validate_task(task)
+        try:
+            super().validate_task(task)
+        except exceptions.TaskException as error:
+            raise InvalidTask(*error.args) from None
         try:
             check_name(task.queue_name, "queue")
             task_results.remember(task)
@@ -88,10 +108,22 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
             worker_ids=[],
         )
         when = Once() if task.run_after is None else at(task_results.aware(task.run_after))
-        call = task_results.call_of(result).of(_app(config.values().get("APP")), None)
+        call = task_results.call_of(result, self._queue_of(task)).of(_app(config.values().get("APP")), None)
         task_results.change(result, id=submitting.enqueue(call, when, self._job_options(task)).id)
-        signals.task_enqueued.send(type(self), task_result=result)
+        send("task_enqueued", type(self), result)
         return result
+
+    def _queue_of(self, task: Any) -> str:
+        """Empty QUEUES allow every name. If no worker serves the one that `using` has chosen, the task stays in its own queue."""
+        name, queue = task_results.remember(task), str(task.queue_name)
+        if self.queues or queue in {each.queue_name for each in task_results.KNOWN.values()}:
+            return queue
+        row = submitting.read(lambda store: store.handlers([name])).get(name)
+        if row is not None and queue in row.queues:
+            return queue
+        own = str(task_results.KNOWN[name].queue_name)
+        _warn_unserved(queue, own, self.alias)
+        return own
 
     def _job_options(self, task: Any) -> Any:
         """The handler of a task has the OPTIONS of the backend that declares it. `using(backend=...)` can choose others."""
@@ -110,14 +142,20 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
         job_id = str(result_id)
         row = submitting.read(lambda store: task_results.find(store, job_id)) if _JOB_ID.fullmatch(job_id) else None
         if row is None:
-            raise exceptions.TaskResultDoesNotExist(result_id)
+            raise TaskResultDoesNotExist(result_id)
         if row["handler"] not in task_results.KNOWN:
             installed_modules.import_modules()
         if row["handler"] not in task_results.KNOWN:
-            raise exceptions.TaskResultDoesNotExist(
+            raise TaskResultDoesNotExist(
                 f"{result_id} is a job of {row['handler']}, but this process has imported no such task"
             )
         return task_results.result_of(task_results.KNOWN[row["handler"]], row, self.alias)
+
+
+@lru_cache(maxsize=100)
+def _warn_unserved(queue: str, own: str, alias: str) -> None:
+    text = 'no worker serves the queue %r, so its tasks run in %r: list it in TASKS["%s"]["QUEUES"], or start a worker with --queue'
+    log.warning(text, queue, own, alias)
 
 
 @cache

@@ -15,7 +15,9 @@ from django.utils.module_loading import module_has_submodule
 from rota.contrib.django import config
 from rota.sched.base.errors import UsageError
 from rota.sched.base.masks import mask
+from rota.sched.broker import open_broker
 from rota.sched.member.settings import Settings
+from rota.sched.store import open_store
 
 
 def _check_app() -> None:
@@ -23,6 +25,9 @@ def _check_app() -> None:
     app, names = config.values().get("APP"), config.modules()
     if app is not None and not re.fullmatch(r"\w[\w.]*:\w.*", str(app)):
         raise UsageError(f'ROTA["APP"] is {app!r}: write MODULE:ATTRIBUTE, such as "shop.jobs:app"')
+    package, _, module = str(app or "").partition(":")[0].rpartition(".")
+    if (parent := sys.modules.get(package)) and not module_has_submodule(parent, module):
+        raise UsageError(f'ROTA["APP"] is {app!r}, but {package} has no module {module!r}: check the name')
     for name in names if "MODULES" in config.values() else ():
         if name not in config.MODULES and not any(
             module_has_submodule(each.module, name) for each in apps.get_app_configs()
@@ -39,14 +44,35 @@ def _check_file(alias: str | None, url: str) -> None:
         )
 
 
+def _effective() -> Settings:
+    """The settings as `manage.py rota` reads them."""
+    return Settings.from_env({**os.environ, **config.variables(config.values())})
+
+
+def _check_addresses(own: Settings, store: str) -> None:
+    """Reads each address as the command that uses it would. Opens no connection."""
+    from rota.sched.broker.rabbitmq.policies import management_url  # noqa: PLC0415 - web servers need none of these
+    from rota.sched.member.monitor import host_and_port  # noqa: PLC0415
+
+    open_store(store)
+    if own.broker:
+        open_broker(own.broker, own.namespace, store=store)
+    if own.broker_management:
+        management_url(own.broker_management)
+    if own.metrics:
+        host_and_port(own.metrics)
+    host_and_port(own.web, "ROTA_WEB", 0)
+
+
 def check_settings(**_: Any) -> list[Any]:
     """Reports only warnings, because an error would also stop the commands that need no jobs."""
     try:
-        Settings.from_env(config.variables(config.values()))
+        own = _effective()
         config.modules()
         alias = config.store_alias()
         _check_app()
-        _check_file(alias, config.store_url(alias))
+        _check_file(alias, store := config.store_url(alias))
+        _check_addresses(own, store)
     except UsageError as error:
         return [checks.Warning(str(error), id="rota.W001")]
     if alias is None or connections[alias].vendor != "sqlite" or config.is_for_tests(alias):
@@ -66,7 +92,7 @@ def check_databases(**_: Any) -> list[Any]:
     """Warns of settings in DATABASES with which jobs outlive a rollback, or runs wait for connections."""
     try:
         store = config.store_alias()
-        concurrency = Settings.from_env({**os.environ, **config.variables(config.values())}).concurrency
+        concurrency = _effective().concurrency
     except UsageError:  # `check_settings` reports it
         return []
     found = []

@@ -10,7 +10,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 from rota.contrib.django import task_results
 from rota.contrib.django.backend import RotaBackend
-from rota.contrib.django.tasks_api import backends, base, normalize_json, signals
+from rota.contrib.django.tasks_api import TASK_CLASSES, backends, base, normalize_json, send
 from rota.sched.base.errors import Superseded
 from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.policy import Retry
@@ -29,7 +29,7 @@ def register(app: App, modules: Iterable[ModuleType]) -> None:
     """Gives an app a handler for each task that is imported, and makes its workers serve the QUEUES of the backends."""
     for module in modules:  # `using(backend=...)` can bring the task of another backend here
         for value in list(vars(module).values()):
-            if issubclass(type(value), base.Task):  # `isinstance` would evaluate Django's lazy objects
+            if issubclass(type(value), TASK_CLASSES):  # `isinstance` would evaluate Django's lazy objects
                 task_results.remember(value)
     own = _own_backends()
     for name, task in task_results.KNOWN.items() if own else ():
@@ -38,7 +38,8 @@ def register(app: App, modules: Iterable[ModuleType]) -> None:
             queue = task.queue_name if task.backend in own else None
             app.handler(name=name, queue=queue, **backend.handler_options)(_handler(name, backend.alias))
     served = {app.name, *(handler.queue for handler in app.handlers.values())}
-    for queue in sorted({queue for backend in own.values() for queue in backend.queues} - served):
+    of_tasks = {task.queue_name for task in task_results.KNOWN.values()}  # empty QUEUES allow all
+    for queue in sorted({queue for backend in own.values() for queue in backend.queues or of_tasks} - served):
         app.handler(name=f"queue-{queue}"[:100], queue=queue, retry=Retry(attempts=1))(_declare_queue)
 
 
@@ -70,7 +71,7 @@ def _run(ctx: RunContext, task: Any, alias: str) -> Any:
     result = task_results.result_of(task, row, alias)
     sender = type(backends[result.backend if result.backend in backends else alias])
     try:
-        signals.task_started.send(sender, task_result=result)
+        send("task_started", sender, result)
         context = [base.TaskContext(task_result=result)] if task.takes_context else []
         value = _storable(ctx, task.call(*context, *result.args, **result.kwargs))
     except BaseException as error:
@@ -104,4 +105,4 @@ def _storable(ctx: RunContext, value: Any) -> Any:
 def _finish(sender: type, result: Any, status: Any) -> None:
     """A receiver that raises cannot change the outcome. Django logs its error."""
     task_results.change(result, status=status, finished_at=timezone.now())
-    signals.task_finished.send_robust(sender, task_result=result)
+    send("task_finished", sender, result, robust=True)

@@ -40,13 +40,15 @@ def remember(task: Any) -> str:
     return name
 
 
-def call_of(result: Any) -> Call:
-    """The call of a task that is being enqueued."""
+def call_of(result: Any, queue: str) -> Call:
+    """The call of a task that is being enqueued to a queue of Rota."""
     task = result.task
     facts = {"enqueued_at": aware(result.enqueued_at).isoformat(), "backend": result.backend}
     if task.run_after is not None:
         facts["run_after"] = aware(task.run_after).isoformat()
-    return Call(remember(task), {"args": result.args, "kwargs": result.kwargs, "task": facts}, task.queue_name)
+    if queue != task.queue_name:
+        facts["queue_name"] = task.queue_name
+    return Call(remember(task), {"args": result.args, "kwargs": result.kwargs, "task": facts}, queue)
 
 
 def aware(time: datetime) -> datetime:
@@ -83,7 +85,7 @@ def _decoded(row: Row) -> Row:
 def result_of(task: Any, row: Row, backend: str) -> Any:
     """The TaskResult for the row of a job or run. `task` has the function."""
     facts, status = row["args"].get("task") or {}, _status(row)
-    backend = facts.get("backend", backend)
+    backend, queue = facts.get("backend", backend), facts.get("queue_name", row["queue"])
     failed = {each.get("attempt"): each for each in row.get("errors") or () if not each.get("interruption")}
     attempts = row.get("attempt") or 0
     workers = [failed.get(n + 1, {}).get("worker", "unknown") for n in range(attempts)]
@@ -92,7 +94,7 @@ def result_of(task: Any, row: Row, backend: str) -> Any:
     last = row.get("begun_at") or failed.get(attempts, {}).get("begun_at")
     enqueued = facts.get("enqueued_at") or row["scheduled_for"]
     result = base.TaskResult(
-        task=_copy(task, backend=backend, queue_name=row["queue"], run_after=_time(facts.get("run_after"))),
+        task=_copy(task, backend=backend, queue_name=queue, run_after=_time(facts.get("run_after"))),
         id=row.get("job_id") or row["id"],
         status=status,
         enqueued_at=_time(enqueued),
