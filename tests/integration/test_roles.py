@@ -1,13 +1,20 @@
 """The documented Postgres roles can do what the page on permissions says, and no more."""
 
 import os
+import re
+import struct
+from contextlib import closing
 
 import psycopg
 import pytest
 from rota import App, Client
+from rota.cli.commands.doctor import examine
+from rota.sched.member.settings import Settings
+from rota.sched.store import open_store
 
 from tests import forks, trust
 from tests.integration.conftest import ROTA
+from tests.waiting import until
 
 app = App("mail")
 
@@ -59,3 +66,54 @@ def test_the_members_in_these_tests_have_the_documented_roles(fleet):
         " where datname = current_database() and application_name like 'rota %'"
     )
     assert sorted(found) == [(trust.role("owner"), False), (trust.role("worker"), False)]
+
+
+@pytest.fixture
+def managed(make_postgres):
+    """A server whose administrator is no superuser. Returns the URL of the database `app` for a role, by default a superuser."""
+    server = make_postgres()
+
+    def url(role=None):
+        own = server.url.rpartition("/")[0] + "/app"
+        return re.sub("//.*@", f"//{role}:...@", own) if role else own
+
+    with psycopg.connect(server.url, autocommit=True) as db:
+        db.execute("create role admin login password '...' createrole createdb")
+        db.execute("create database app owner admin")
+    return url
+
+
+def migrate(url):
+    with closing(open_store(url)) as store:
+        store.migrate()
+
+
+@pytest.mark.parametrize("own_schema", [True, False])
+def test_the_administrator_of_a_managed_server_can_follow_the_page(managed, own_schema):
+    roles, *blocks = re.findall(r"```sql\n(.*?)```", trust.PAGE, re.DOTALL)
+    with psycopg.connect(managed("admin"), autocommit=True) as db:
+        db.execute(roles)
+        if not own_schema:
+            db.execute("revoke create on database app from rota_owner")
+            db.execute(re.search(r"`([^`]*create schema rota [^`]*)`", trust.PAGE)[1])
+    migrate(managed("rota_owner"))
+    with psycopg.connect(managed("rota_owner")) as db:
+        for block in blocks:
+            if "pg_read_all_stats" not in block:  # optional, and for a superuser
+                db.execute(block)
+    with Client.open(managed("rota_client")) as client, Client.open(managed("rota_reader")) as reader:
+        assert [client.submit(send.call(n=1)).id] == [job["id"] for job in reader.jobs()]
+
+
+def test_doctor_finds_a_standby_that_holds_back_vacuum_without_the_right_to_read_statistics(managed, monkeypatch):
+    monkeypatch.setattr("rota.sched.store.postgres.reading.doctor.OLD_TRANSACTIONS", 0)
+    standby = psycopg.connect(managed(), replication="true", application_name="standby", autocommit=True)
+    with closing(standby), psycopg.connect(managed(), autocommit=True) as db:
+        xmin, position = db.execute("select txid_current(), pg_current_wal_flush_lsn()::text").fetchone()
+        standby.pgconn.exec_(f"START_REPLICATION {position}".encode())
+        standby.pgconn.put_copy_data(struct.pack("!cqIIII", b"h", 0, xmin, 0, 0, 0))  # as with hot_standby_feedback
+        standby.pgconn.flush()
+        until(lambda: db.execute("select from pg_stat_replication where backend_xmin is not null").rowcount)
+        migrate(managed("admin"))
+        found = [check.text for check in examine(Settings(store=managed("admin"))) if check.name == "snapshot"]
+        assert any(text.startswith(f"session {standby.info.backend_pid} (standby, ") for text in found)

@@ -69,7 +69,7 @@ where s.schemaname = 'rota' and s.relname = any(%s) order by s.n_dead_tup desc, 
 """
 
 # Sessions, prepared transactions and replication slots that keep dead rows. Postgres may hide the start and name of another
-# user's session.
+# user's session, and its type. A standby's session has no database.
 HOLDERS = f"""
 select jsonb_build_object('what', what, 'since', {tick("since")},
   'age_s', extract(epoch from clock_timestamp() - since)::float8, 'transactions', transactions)
@@ -78,7 +78,7 @@ from (
       coalesce(state, 'state hidden')) as what,
     xact_start as since, greatest(age(backend_xmin), age(backend_xid)) as transactions
   from pg_stat_activity
-  where pid <> pg_backend_pid() and (datname = current_database() or backend_type = 'walsender')
+  where pid <> pg_backend_pid() and (datname = current_database() or datname is null or backend_type = 'walsender')
     and coalesce(backend_xmin, backend_xid) is not null
   union all
   select format('prepared transaction %%s (user %%s)', gid, owner), prepared, age(transaction) from pg_prepared_xacts
@@ -257,7 +257,7 @@ def id_check(name: str, age: int, freeze_at: int) -> Check:
     """Checks how many transaction or multixact ids are left. Postgres refuses writes when they run out."""
     beyond = (age - freeze_at) / (WRAPAROUND - freeze_at)
     text = f"{age:,} of {WRAPAROUND:,} are in use; from {freeze_at:,} on, autovacuum frees them"
-    remedy = "end old snapshots and prepared transactions, then run `vacuumdb --all --freeze` as a superuser"
+    remedy = "end old snapshots and prepared transactions, then run `vacuumdb --all --freeze` as a superuser, or as the owner of each database"
     figures = {"name": name, "age": age, "freeze_at": freeze_at}
     return Check(name, "failed" if beyond > 0.5 else "warning" if beyond > 0.1 else "ok", text, remedy, figures)
 
