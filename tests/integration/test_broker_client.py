@@ -30,8 +30,10 @@ from rota import (
 )
 from rota.sched.base.tracing import following
 from rota.sched.base.urls import parse_broker
+from rota.sched.broker.messages import Publish
 from rota.sched.broker.rabbitmq import Publisher
-from rota.sched.broker.rabbitmq.service import Session
+from rota.sched.broker.rabbitmq.service import Dialer, Session
+from rota.sched.broker.topology import COMMAND_QUEUE, SUBMIT, Exchange, Queue, shared_topology
 from rota.sched.gateway import events
 from rota.sched.gateway.client import requests as client_requests
 from rota.sched.model.names import HandlerRow
@@ -343,19 +345,105 @@ async def test_without_a_scheduler_the_error_gives_a_key_that_is_safe(store_url,
 async def test_refusals_of_rabbitmq_say_that_nothing_was_stored(broker_url, user):
     url = user()
     password = urlsplit(url).password
-    for wrong, options, kind, text in (
-        (user(write="^$"), {}, Refused, "needs the permission to write to rota.submit"),
-        (user(write=".*"), {"namespace": "staging"}, Unreachable, "exchange rota.staging.submit is missing"),
-        (url.replace(f":{password}@", ":mistaken@"), {}, Unreachable, "rejects user"),
-        (f"{url}-other", {}, Unreachable, "rejects user .* or vhost"),
+    for wrong, kind, text in (
+        (user(write="^$"), Refused, "needs the permission to write to rota.submit"),
+        (url.replace(f":{password}@", ":mistaken@"), Unreachable, "rejects user"),
+        (f"{url}-other", Unreachable, "rejects user .* or vhost"),
     ):
-        async with client_of(wrong, **options) as client:
+        async with client_of(wrong) as client:
             for error in await asyncio.gather(*(client.submit(CALL) for _ in range(20)), return_exceptions=True):
                 with pytest.raises(kind, match=f"{text}.*The job was not stored$"):
                     raise error
                 assert not getattr(error, "unknown", False)
                 assert "mistaken" not in str(error)
     assert waiting(broker_url) == 0
+
+
+async def test_an_exchange_that_stays_missing_is_named_at_the_timeout(broker_url, user):
+    async def refused():
+        async with client_of(url, namespace="staging", timeout=0.5) as client:
+            calls = [*(client.submit(CALL) for _ in range(20)), client.events().__aenter__()]
+            errors = await asyncio.gather(*calls, return_exceptions=True)
+        return all(" is missing" in str(each) for each in errors) and errors  # a busy machine needs more tries
+
+    url = user(configure=".*", write=".*", read=".*")
+    *errors, of_events = await until_async(refused, "the refusals")
+    for error in errors:
+        with pytest.raises(Unreachable, match=r"exchange rota.staging.submit is missing.*The job was not stored$"):
+            raise error
+        assert (error.unknown, error.late) == (False, True)
+    with pytest.raises(Unreachable, match=r"exchange rota.staging.events is missing"):
+        raise of_events
+    assert waiting(broker_url) == 0
+
+
+@pytest.mark.empty_vhost
+@pytest.mark.parametrize("kind", ["submit", "unbound", "events"])
+async def test_a_request_waits_for_the_scheduler_that_declares_its_exchange(store_url, broker_url, monkeypatch, kind):
+    def counted(method):
+        async def call(*args, **options):
+            try:
+                return await method(*args, **options)
+            finally:
+                tries.append(1)
+
+        return call
+
+    tries = []
+    for name in ("ask", "subscribe"):
+        monkeypatch.setattr(Session, name, counted(getattr(Session, name)))
+    if kind == "unbound":
+        with pika.BlockingConnection(pika.URLParameters(broker_url)) as other:
+            (own,) = (each for each in shared_topology() if isinstance(each, Exchange) and each.name == SUBMIT)
+            other.channel().exchange_declare(SUBMIT, own.kind, durable=True, arguments=dict(own.arguments))
+    async with client_of(broker_url) as client:
+        request = asyncio.create_task(client.events().__aenter__() if kind == "events" else client.submit(CALL))
+        await until_async(lambda: len(tries) > 1 or request.done())
+        assert not request.done()
+        if kind == "unbound":  # a scheduler binds the queue for unroutable commands first
+            with pika.BlockingConnection(pika.URLParameters(broker_url)) as other:
+                (own,) = (each for each in shared_topology() if isinstance(each, Queue) and each.name == COMMAND_QUEUE)
+                other.channel().queue_declare(COMMAND_QUEUE, durable=True, arguments=dict(own.arguments))
+                other.channel().queue_bind(COMMAND_QUEUE, SUBMIT, "job.submit")
+        async with scheduler(store_url, broker_url):
+            await request
+    assert rows(store_url, "select count(*) from rota.job") == [(int(kind != "events"),)]
+
+
+async def test_a_command_that_a_new_exchange_has_parked_is_sent_once_more(monkeypatch):
+    async def ask(_command, confirmed):
+        if (outcome := outcomes.pop(0)) == "parked":
+            confirmed()
+            await asyncio.Event().wait()
+        return outcome
+
+    async def session(_dialer):
+        return SimpleNamespace(ask=ask, doubtful=False)
+
+    outcomes = [Publish.RETURNED, "parked", b'{"ok": true, "job_id": "7", "duplicate": false}']
+    monkeypatch.setattr(Dialer, "session", session)
+    monkeypatch.setattr("rota.sched.gateway.client._GRACE", 0.01)
+    async with client_of("amqp://127.0.0.1:1/") as client:
+        assert (await client.submit(CALL)).id == "7"
+
+
+async def test_a_client_leaves_a_node_that_confirms_nothing_even_if_its_requests_give_up_first(
+    store_url, broker_url, monkeypatch
+):
+    async def stored():
+        with contextlib.suppress(Unreachable):
+            return await client.submit(CALL, key="second")
+
+    async with scheduler(store_url, broker_url):
+        with Proxy(port := urlsplit(broker_url).port) as minority:
+            url = broker_url.replace(f":{port}/", f":{minority.port},127.0.0.1:{port}/")
+            async with client_of(f"{url}?heartbeat=600&connection_timeout=60000") as client:
+                await client.submit(CALL, key="first")
+                monkeypatch.setattr("rota.sched.broker.rabbitmq.connection.MOVE_ON", 2.0, raising=False)
+                client._timeout = 1.0
+                with minority.held():
+                    await until_async(stored)
+    assert rows(store_url, "select count(*) from rota.job") == [(2,)]
 
 
 async def test_a_broker_that_is_down_stores_nothing(broker_url):

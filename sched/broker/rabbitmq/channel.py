@@ -115,13 +115,14 @@ class Calls:
         answer: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.cast(start, done=lambda value: None if answer.done() else answer.set_result(value))
         either: list[asyncio.Future[Any]] = [answer, self.lost]
-        await asyncio.wait(either, timeout=None if patient else CALL_TIMEOUT, return_when=asyncio.FIRST_COMPLETED)
+        limit = self.wire.patience(CALL_TIMEOUT)
+        await asyncio.wait(either, timeout=None if patient else limit, return_when=asyncio.FIRST_COMPLETED)
         if answer.done():
             return answer.result()
         if self.lost.done():
             raise self.lost.result()
         self.wire.abort("the broker did not answer a call in time")
-        raise Unreachable(f"the broker did not answer within {CALL_TIMEOUT:.0f} s")
+        raise Unreachable(f"the broker did not answer within {limit:.0f} s")
 
     def close(self) -> None:
         """Closes the channel without waiting."""

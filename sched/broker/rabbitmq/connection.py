@@ -61,6 +61,16 @@ P = ParamSpec("P")
 
 CLOSE_TIMEOUT = 5.0
 """The time limit for the closing handshake, in seconds. After that, the socket is dropped."""
+MOVE_ON = 15.0
+"""The longest wait for an answer or a confirm if the URL has other hosts, in seconds.
+
+With Khepri, a node in the minority of a cluster keeps its connections and sends heartbeats, but its requests block.
+"""
+
+
+def patience(address: BrokerAddress, seconds: float) -> float:
+    """Shortens a time limit if another node could answer instead."""
+    return min(seconds, MOVE_ON) if address.others else seconds
 
 
 class LoginRefused(Unreachable):
@@ -92,6 +102,8 @@ class Wire(AsyncioConnection):
         self.reason: str | None = None
         self.node = 0
         """The number of its host in the URL."""
+        self.patience: Callable[[float], float] = float
+        """Returns the time limit that applies to this connection, in place of the given one."""
         self.id = uuid.uuid4()
         self._aborted = False
         self.watch: Watch | None = None
@@ -150,6 +162,7 @@ async def connect(address: BrokerAddress, name: str, first: int = 0) -> Wire:
             failures.append(error)
         else:
             wire.node = number % (len(address.others) + 1)
+            wire.patience = partial(patience, address)
             return wire
     # A node that is starting or stopping can look as if it refused the login, so a refusal counts only if no node accepts.
     telling = (error for kind in (LimitReached, LoginRefused) for error in failures if isinstance(error, kind))

@@ -10,6 +10,7 @@ import asyncio
 import ssl
 from collections import deque
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
@@ -18,9 +19,10 @@ from aio_pika import exceptions
 from rota.sched.base.errors import Unreachable
 from rota.sched.broker.messages import DIRECT_REPLY, Publish
 from rota.sched.broker.rabbitmq import link
-from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, connect, tls_context
+from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, connect, patience, tls_context
 from rota.sched.broker.rabbitmq.limits import reached
 from rota.sched.broker.rabbitmq.namespace import Namespace
+from rota.sched.broker.rabbitmq.publisher import CONFIRM_TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -58,8 +60,10 @@ class Session:
     _channel: AbstractChannel
     _last: AbstractIncomingMessage
 
-    def __init__(self, address: BrokerAddress, name: str) -> None:
+    def __init__(self, address: BrokerAddress, name: str, whole: BrokerAddress | None = None) -> None:
+        """`address` is one node, and `whole` has all hosts of the URL."""
         self._address = address
+        self._patience = partial(patience, whole or address)
         self._names = Namespace(address.namespace)
         context = None if address.tls is None else tls_context(address, address.tls)
         self._connection = aio_pika.Connection(aio_pika.connection.make_url(_url(address, name)), ssl_context=context)
@@ -148,14 +152,16 @@ class Session:
                 answer.set_result(message.body)
 
         queue = await self._do(self._channel.get_queue(DIRECT_REPLY, ensure=False))
-        await self._do(queue.consume(receive, no_ack=True))
+        await self._do(queue.consume(receive, no_ack=True), self._patience(SUBSCRIBE_TIMEOUT))
 
     async def ask(self, command: Outgoing, confirmed: Callable[[], None]) -> bytes | Publish:
         """Publishes a command and returns its answer, or the outcome if RabbitMQ does not take it. Raises Lost."""
         answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._answers[command.message_id] = answer
         try:
-            if (outcome := await self._do(self._publish(command))) is not Publish.CONFIRMED:
+            # The wait outlives a caller that gives up sooner. Otherwise its later requests would stay on a node that confirms nothing.
+            confirm = self._start(self._do(self._publish(command), self._patience(CONFIRM_TIMEOUT)))
+            if (outcome := await self._wait(confirm)) is not Publish.CONFIRMED:
                 return outcome
             confirmed()
             return await self._wait(answer)
@@ -199,7 +205,7 @@ class Session:
 
         queue: a queue to declare and bind, the name of one that is ready, or None for one that ends with the connection.
         """
-        await self._do(self._subscribe(queue, self._names.outward(exchange), keys), SUBSCRIBE_TIMEOUT)
+        await self._do(self._subscribe(queue, self._names.outward(exchange), keys), self._patience(SUBSCRIBE_TIMEOUT))
 
     async def _subscribe(self, queue: Queue | str | None, exchange: str, keys: Sequence[str]) -> None:
         channel = self._channel
@@ -220,7 +226,7 @@ class Session:
         """RabbitMQ tells no one of a lost binding. If the exchange is missing, it closes the channel."""
         while True:
             await asyncio.sleep(link.RENEW_SECONDS)
-            await _bind(queue, exchange, keys)
+            await self._do(_bind(queue, exchange, keys), self._patience(SUBSCRIBE_TIMEOUT))
 
     async def _arrive(self, message: AbstractIncomingMessage) -> None:
         self._received.append(message)
@@ -311,6 +317,7 @@ class Dialer:
         prepare: Callable[[Session], Awaitable[None]],
         pause: Callable[[], float],
     ) -> None:
+        self._address = address
         self._nodes = deque(address.nodes())
         self._name = name
         self._prepare = prepare
@@ -348,7 +355,7 @@ class Dialer:
 
     async def _open_next(self) -> Session:
         """The hosts take turns, so the one whose session has ended is tried last."""
-        session = self._session = Session(self._nodes[0], self._name)
+        session = self._session = Session(self._nodes[0], self._name, self._address)
         self._nodes.rotate(-1)
         try:
             await session.open()

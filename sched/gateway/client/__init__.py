@@ -37,6 +37,8 @@ if TYPE_CHECKING:
     from rota.sched.timing.schedule import When
 
 TIMEOUT = 30.0
+_GRACE = 2.0
+"""The wait for a copy of a command whose exchange was missing, in seconds. It can exceed the timeout, so that its fate is known."""
 _VARIABLES = ("ROTA_BROKER", "ROTA_BROKER_PASSWORD", "ROTA_NAMESPACE")
 
 
@@ -74,7 +76,8 @@ class BrokerClient:
             broker_url: the URL of RabbitMQ. Default: ROTA_BROKER. A URL that names only a user gets ROTA_BROKER_PASSWORD.
             namespace: the namespace of the store. Default: ROTA_NAMESPACE.
             app_id: the name of your application. Each RabbitMQ user has its own keys, and so has each application of a user.
-            timeout: the time after which a request without an answer raises Unreachable. Until then, the client tries to connect.
+            timeout: the time after which a request without an answer raises Unreachable. Until then, the client tries to connect, and
+                waits for a missing exchange.
 
         Raises:
             UsageError: the URL or the namespace is invalid.
@@ -215,16 +218,22 @@ class _Errand:
         self._names = Namespace(address.namespace)
         self._sent = False
         self._confirmed = False
+        self._timer = asyncio.timeout(None)
+        self._deadline = self._grace = 0.0
         self._obstacle = ""
         """The reason for a timeout at this moment."""
 
     async def run(self, dialer: Dialer, command: Outgoing, seconds: float) -> bytes:
         self._unreachable("it does not answer")
+        self._deadline, backoff = asyncio.get_running_loop().time() + seconds, Backoff(0.05, 1.0)
         try:
-            async with asyncio.timeout(seconds):
+            async with self._timer:
+                self._extend(0.0)
                 while not dialer.closed:
                     try:
-                        return await self._try(await dialer.session(), command)
+                        if (answer := await self._try(await dialer.session(), command)) is not None:
+                            return answer
+                        await asyncio.sleep(backoff.pause())
                     except Lost as lost:
                         self._unreachable(lost)
         except TimeoutError:
@@ -233,12 +242,18 @@ class _Errand:
             raise self._failed(error) from None
         raise self._failed(Unreachable("the client was closed before the answer came"))
 
-    async def _try(self, session: Session, command: Outgoing) -> bytes:
+    async def _try(self, session: Session, command: Outgoing) -> bytes | None:
+        """Returns None if another try may succeed, because a scheduler that is just starting declares the exchange."""
         address, exchange = self._address, self._names.outward(SUBMIT)
         before, self._sent = self._sent, True
         self._obstacle = f"the broker {address.masked} does not confirm the command. It may be short of memory or disk"
+        self._extend(self._grace)
         try:
-            answer = await session.ask(command, self._confirm)
+            async with asyncio.timeout(self._grace or None):
+                answer = await session.ask(command, self._confirm)
+        except TimeoutError:  # a new exchange parks commands until it is bound, so send one more copy
+            self._grace = 0.0
+            return None
         except (Missing, Denied) as refusal:
             self._sent = before or self._confirmed or session.doubtful
             if isinstance(refusal, Denied):
@@ -246,19 +261,30 @@ class _Errand:
                     f"RabbitMQ refuses the command: {refusal}. User {address.user!r} needs the permission to write to {exchange}"
                 ) from None
             answer = Publish.RETURNED
+        finally:
+            self._extend(0.0)
         if answer is Publish.RETURNED:
             self._sent = before or self._confirmed or session.doubtful
-            raise Unreachable(
-                f"the exchange {exchange} is missing or not bound in {address.place}. Check the vhost and the namespace, or start "
-                "a scheduler, which creates it"
+            self._grace, self._obstacle = (
+                _GRACE,
+                (
+                    f"the exchange {exchange} is missing or not bound in {address.place}. Check the vhost and the namespace, or start "
+                    "a scheduler, which creates it"
+                ),
             )
+            return None
         if isinstance(answer, Publish):
             # RabbitMQ does not say why, and a queue that has failed may still have the message.
             queue = self._names.outward(COMMAND_QUEUE)
             raise Unreachable(f"RabbitMQ has rejected the command, because the queue {queue} is full or has failed")
         return answer
 
+    def _extend(self, seconds: float) -> None:
+        if not self._timer.expired():
+            self._timer.reschedule(self._deadline + seconds)
+
     def _confirm(self) -> None:
+        self._extend(0.0)
         self._confirmed = True
         self._obstacle = (
             "no scheduler has answered. Check that one is running and reaches its store, and `rota parked list`"

@@ -143,19 +143,24 @@ class Events:
         await self.close()
         subscribe = partial(Session.subscribe, queue=self._queue, exchange=EVENTS, keys=self._keys)
         dialer = self._dialer = Dialer(self._address, "rota events", subscribe, self._backoff.pause)
-        reason = "it does not answer"
+        away = f"the broker {self._address.masked} cannot be reached"
+        late = Unreachable(f"{away}: it does not answer")
         try:
             async with asyncio.timeout(self._timeout):
                 while not dialer.closed:
                     try:
-                        await self._session(dialer)
+                        await dialer.session()
                         break
+                    except (Missing, Denied) as refusal:
+                        if not isinstance(explained := self._explained(refusal), Unreachable):
+                            raise explained from None
+                        late = explained  # a scheduler that is just starting declares the exchange
                     except Lost as lost:
-                        reason = str(lost)
+                        late = Unreachable(f"{away}: {lost}")
         except BaseException as error:
             await self.close()
             if isinstance(error, TimeoutError):
-                raise Unreachable(f"the broker {self._address.masked} cannot be reached: {reason}") from None
+                raise late from None
             raise
         return dialer
 
