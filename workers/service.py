@@ -41,6 +41,7 @@ from rota.sched.member.lifecycle import (
     tolerant,
     until_first,
 )
+from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.limits import EnforceLimits
 from rota.sched.store import open_store
@@ -189,6 +190,9 @@ class Worker:
         self._broker = name_of(broker)
         self._publisher = broker.publisher("rota worker publish")
         self._consumer = broker.consumer("rota worker consume", self._broker_up)
+        self._server = SameServer(
+            self._consumer, self._broker, self._stats, lambda: self._end_link.run(self._store.figures())
+        )
         self._cancel_requested = asyncio.Event()
         self._cut_off: dict[int, list[Begun]] = {}
         """The runs of earlier memberships that ended for want of a connection, until the store knows this."""
@@ -304,6 +308,7 @@ class Worker:
     async def _membership(self, stop: asyncio.Event) -> None:
         """Runs one membership, until the process stops or a scheduler declares the member dead."""
         store, settings = self._store, self._settings
+        await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
         member, trust = await join(store, self._begin_link, "worker", settings.lease, self._broker)
         await self._declare(member)
         await self._pardon()
@@ -349,6 +354,7 @@ class Worker:
                 self._watch_handlers(pipeline, stop),
                 every(min(600.0, settings.unknown_after / 3), lambda: self._announce_again(member)),
                 every(min(10.0, settings.longest_hold / 4), lambda: self._guard(pipeline)),
+                self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, self._declare_queues, pipeline.messages.failed),
             )
             if stop.is_set():

@@ -77,6 +77,14 @@ class Knocking(Protocol):
 
 
 @runtime_checkable
+class Identifying(Protocol):
+    """An optional part of a link, for a broker whose name is the same on different servers."""
+
+    async def server_id(self, expected: str | None) -> str | None:
+        """Returns an id that all nodes of a cluster share. None if it cannot be read. `expected` is a guess. Raises Unreachable."""
+
+
+@runtime_checkable
 class Reporting(Protocol):
     """An optional part of a link, for a broker that can refuse or delay work while the connection is up."""
 

@@ -27,6 +27,7 @@ from rota.sched.gateway.old_queue import OldQueue
 from rota.sched.member import broker_care, monitor
 from rota.sched.member.heartbeat import Heartbeat, join
 from rota.sched.member.lifecycle import every, rejoining, stop_on_signals, tolerant, until_first
+from rota.sched.member.same_server import SameServer
 from rota.sched.member.stats import Stats
 from rota.sched.model.metrics import run_seconds
 from rota.sched.scheduler.dead_letters import Collector
@@ -93,6 +94,9 @@ class Scheduler:
         self._broker = name_of(broker)
         self._publisher = broker.publisher("rota scheduler publish", self._broker_up)
         self._consumer = broker.consumer("rota scheduler consume", self._consumer_up)
+        self._server = SameServer(
+            self._consumer, self._broker, self._stats, lambda: self._command_link.run(self._store.figures())
+        )
         self._old_queue = OldQueue(
             self._store, self._command_link, broker, self._publisher, longest_hold=settings.longest_hold
         )
@@ -150,6 +154,7 @@ class Scheduler:
         """Runs one membership, from joining to leaving."""
         store, settings = self._store, self._settings
         await self._leave()
+        await until_first(stop.wait(), self._server.admit(settings.beat, settings.lease))
         member, trust = await join(store, self._link, "scheduler", settings.lease, self._broker)
         self._member = member
         self._stats.rejoin()
@@ -181,6 +186,7 @@ class Scheduler:
                 every(settings.beat, self._sweep),
                 self._publish_events(member, dispatcher),
                 every(HOUSE_SECONDS, self._keep_house),
+                self._server.watch(settings.beat),
                 broker_care.keep_declared(self._consumer, settings, lambda _: self._consumer.declare()),
                 *([self._waiters.run(dispatcher.pause)] if self._waiters else []),
             )

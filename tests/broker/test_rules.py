@@ -272,7 +272,7 @@ async def test_subscriptions_and_the_mark_come_back(broker_url, monkeypatch):
 
         async def marked():
             async with pair.publisher._declare() as declarer:
-                return await declarer._exists("exchange_declare", MARK)
+                return await declarer.exists("exchange_declare", MARK)
 
         await until_async(marked)
         await consumer.close()

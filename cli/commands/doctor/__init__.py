@@ -27,7 +27,7 @@ from rota.sched.store.views import Check, Row
 from rota.sched.timing.zones import zone_source
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
     from types import UnionType
 
     from rota.sched.member.settings import Settings
@@ -99,10 +99,12 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
     """
     store = open_store(settings.store)
     identity, in_use, queues, members = None, None, [], []
+    figures: Sequence[Mapping[str, Any]] = ()
     zone_check = zones([], datetime.now(UTC).year)
     with closing(store.link("doctor")) as link:
         try:
             identity = link.run(store.identity())
+            figures = link.run(store.figures())
             before = time.time()  # after the link has connected, because that takes a while
             status = link.run(store.status())
         except RotaError:
@@ -115,7 +117,9 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             zone_check = zones(status.members, now.year)
             members = [clocks(status.members, offset), *_members(status)]
         broker, highest = asyncio.run(
-            check_broker(settings, identity, filter(NAME.fullmatch, queues), take=take_broker, in_use=in_use)
+            check_broker(
+                settings, identity, filter(NAME.fullmatch, queues), take=take_broker, in_use=in_use, figures=figures
+            )
         )
         try:
             own = link.run(store.checkup(highest, renumber=fix_fence))

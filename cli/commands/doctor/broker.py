@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.check import Check
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, RotaError, UsageError
 from rota.sched.broker import name_of, open_broker, parked
-from rota.sched.broker.protocol import Browsing, Examined
+from rota.sched.broker.protocol import Browsing, Examined, Identifying
 from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, PARKED, work_queue
 from rota.sched.broker.work import decode
+from rota.sched.member.same_server import reports
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable
+    from collections.abc import AsyncIterator, Iterable, Mapping
 
     from rota.sched.broker.messages import Got
     from rota.sched.broker.protocol import Link
@@ -26,27 +27,37 @@ PEEKED = 20
 
 
 async def check_broker(
-    settings: Settings, store: str | None, names: Iterable[str], *, take: bool, in_use: str | None = None
+    settings: Settings,
+    store: str | None,
+    names: Iterable[str],
+    *,
+    take: bool,
+    in_use: str | None = None,
+    figures: Iterable[Mapping[str, Any]] = (),
 ) -> tuple[list[Check], int]:
     """Checks the broker. Also returns the highest dispatch number among the first messages of the work queues.
 
     in_use: the name of the broker that live members use.
+    figures: those of the live members, which name their server.
     """
     if not settings.broker:
         return [Check("broker", "warning", "not checked", "set ROTA_BROKER or give --broker")], 0
     broker = open_broker(settings.broker, settings.namespace, store=settings.store)
     own = broker if isinstance(broker, Examined) else None
     queues, highest, checks = list(names), 0, list[Check]()
+    remedy = "give doctor the ROTA_BROKER and ROTA_NAMESPACE of the members"
     if in_use not in {None, name := name_of(broker)}:
         text = f"the members use {in_use}, but ROTA_BROKER names {name} here"
-        checks.append(
-            Check("same broker", "failed", text, "give doctor the ROTA_BROKER and ROTA_NAMESPACE of the members")
-        )
+        checks.append(Check("same broker", "failed", text, remedy))
     link = broker.publisher("rota doctor")
     try:
         await link.start(10, store=None if take else store)
         if own and take and store:
             await own.take_over(link, store)
+        ids = [each["id"] for each in reports(figures, name)]
+        if ids and isinstance(link, Identifying) and await link.server_id(ids[0]) not in {None, *ids}:
+            text = f"the members use {name} on another RabbitMQ server or cluster than ROTA_BROKER names here"
+            checks.append(Check("same broker", "failed", text, remedy))
         for queue in queues:
             for got in await _first(link, work_queue(queue)):
                 with suppress(UsageError):

@@ -110,13 +110,13 @@ class Declarer:
                 raise limit from gone
             if gone.reply_code not in {403, 404, 405, 406}:
                 raise Unreachable(f"the broker ended the declaration of {name!r}: {gone}") from gone
-            if gone.reply_code == 403 and method.endswith("_declare") and await self._exists(method, name):
+            if gone.reply_code == 403 and method.endswith("_declare") and await self.exists(method, name):
                 return None
             return f"{name} differs from what Rota declares: {gone}"
         self.refused.pop(name, None)
         return None
 
-    async def _exists(self, method: str, name: str) -> bool:
+    async def exists(self, method: str, name: str) -> bool:
         """Whether an object exists. A member without the permission to configure relies on other members to declare it."""
         try:
             await self._call(method, {method.removesuffix("_declare"): name, "passive": True})

@@ -22,7 +22,7 @@ from rota.sched.broker.rabbitmq.channel import Calls, ChannelGone
 from rota.sched.broker.rabbitmq.connection import CLOSE_TIMEOUT, LoginRefused, Wire, connect, guarded
 from rota.sched.broker.rabbitmq.declare import Declarer
 from rota.sched.broker.rabbitmq.limits import LimitReached, reached
-from rota.sched.broker.rabbitmq.owner import ForeignVhost, claim
+from rota.sched.broker.rabbitmq.owner import ForeignVhost, claim, server_id
 from rota.sched.broker.topology import shared_topology, work_topology
 
 if TYPE_CHECKING:
@@ -159,6 +159,10 @@ class BrokerLink:
     async def depths(self, queues: Sequence[str]) -> list[Depth | None]:
         async with self._declare() as declarer:
             return [await declarer.depth(queue) for queue in queues]
+
+    async def server_id(self, expected: str | None) -> str | None:
+        async with self._declare() as declarer:
+            return await server_id(declarer, expected)
 
     @asynccontextmanager
     async def _declare(self) -> AsyncIterator[Declarer]:

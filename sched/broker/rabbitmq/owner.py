@@ -6,11 +6,15 @@ store, and the error contains the id of the owner. The exchange is internal, so 
 
 Each connection also binds a temporary queue to the exchange. RabbitMQ does not delete an exchange with bindings if the deletion
 has the flag `if-unused`. So another store cannot take over the vhost while a member of its owner is connected.
+
+The exchange `rota.broker` holds a random id in the same way, which tells servers apart. The name of a cluster would not: it can
+change, and two servers can share it.
 """
 
 from __future__ import annotations
 
 import re
+import secrets
 from contextlib import closing
 from typing import TYPE_CHECKING
 
@@ -25,6 +29,9 @@ if TYPE_CHECKING:
 
 MARK = "rota.store"
 _OWNER = re.compile(r"current is .*?([0-9a-f]{8}-[0-9a-f-]{27})")
+SERVER_MARK = "rota.broker"
+_ID = "amq.gen-"
+"""The prefix of a server's id. Members may write to such names, and no namespace lengthens them: RabbitMQ cuts errors at 255 bytes."""
 
 
 class ForeignVhost(Refused):
@@ -52,6 +59,19 @@ async def claim(declarer: Declarer, address: BrokerAddress, store: str) -> None:
             raise ForeignVhost(_refusal(address, store, str(gone))) from None
         if gone.reply_code != 403:  # a member without the permission to declare relies on other members
             raise Unreachable(f"the broker did not accept the mark of this store: {gone}") from gone
+
+
+async def server_id(declarer: Declarer, expected: str | None) -> str | None:
+    """Returns the id of the server or cluster, and gives it one if it has none. A right guess saves an error in RabbitMQ's log."""
+    if expected is None or not await declarer.exists("exchange_declare", SERVER_MARK):
+        expected = secrets.token_hex(4)
+    calls, mark = await declarer.channel(), {"alternate-exchange": _ID + expected}
+    try:
+        await calls.call(calls.raw.exchange_declare, exchange=SERVER_MARK, durable=True, internal=True, arguments=mark)
+    except ChannelGone as gone:  # work goes on without an id, if a permission or a limit forbids it
+        found = re.search(rf"current is .*?{_ID}([0-9a-f]{{8}})", str(gone))
+        return found[1] if found else None
+    return expected
 
 
 async def take_over(wire: Wire, address: BrokerAddress, store: str) -> None:

@@ -1,0 +1,101 @@
+"""Keeps the members of a store on one server or cluster. The name of a broker does not say where it is.
+
+Each member reads the id of its server once for each heartbeat, and reports it. Different ids prove nothing yet: after a server was
+replaced, a member reports the old id until it has connected again. They prove two servers only if both members go on reading them.
+
+The members of the later server then exit. Hosts share no clock, so a server gets a rank above all that members have reported before.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import secrets
+import socket
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.errors import StoreFault, Unreachable
+from rota.sched.broker.protocol import Identifying
+from rota.sched.store.values import OtherBroker
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
+
+    from rota.sched.broker.protocol import Link
+    from rota.sched.member.stats import Stats
+
+PROOF = 3
+"""The reports of one member that prove its server. The first two may stem from before this member has read its own id."""
+EARLY, SELDOM = 4, 12
+"""Without a doubt, a member reads the reports of all others only in its first rounds, and then in every n-th."""
+
+
+def reports(figures: Iterable[Mapping[str, Any]], name: str) -> list[Any]:
+    """The reports about brokers with this name in the figures of members. Members of release 0.4.0 have none."""
+    found = (each.get("broker") for each in figures if isinstance(each, dict))
+    return [each for each in found if isinstance(each, dict) and each.get("name") == name]
+
+
+class SameServer:
+    """Compares the server of `link` with those of the live members, whose `figures` it reads. `name` is that of the broker."""
+
+    def __init__(
+        self, link: Link, name: str, stats: Stats, figures: Callable[[], Awaitable[list[Mapping[str, Any]]]]
+    ) -> None:
+        self._link, self._stats, self._figures = link, stats, figures
+        process = f"process {os.getpid()} on {socket.gethostname()}"
+        self._own: dict[str, Any] = {"name": name, "process": process, "key": secrets.token_hex(8), "id": None}
+        self._reads, self._refused = itertools.count(), False
+        self._seen: dict[tuple[str, str], set[int]] = {}
+        """The reports of each member that may be on an earlier server, by its key and the id."""
+
+    async def admit(self, beat: float, lease: float) -> None:
+        """Waits until a doubt has ended, but not for members that read no id. Raises OtherBroker."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(lease + 2 * beat):
+                await self._round(compare=True)
+                while self._seen:
+                    await asyncio.sleep(beat / 5)
+                    await self._round(compare=True)
+
+    async def watch(self, beat: float) -> None:
+        """Runs until it is cancelled, or raises OtherBroker. A server can be away at the start, and a reconnect can reach another."""
+        for number in itertools.count():
+            await asyncio.sleep(beat)
+            await self._round(compare=number < EARLY or not number % SELDOM)
+
+    async def _round(self, *, compare: bool) -> None:
+        own = self._own
+        if not isinstance(self._link, Identifying) or (self._refused and not compare):
+            return
+        with suppress(Unreachable, StoreFault):  # other parts of the member report an outage
+            guess = own["id"] or next((each["id"] for each in await self._others()), None)
+            found = await self._link.server_id(guess)
+            self._refused = found is None  # RabbitMQ logs each refusal
+            if found is None:
+                return
+            if compare or self._seen or found != own["id"]:
+                self._compare(found, await self._others())
+            self._stats.set("broker", {**own, "read": next(self._reads)})
+
+    async def _others(self) -> list[Any]:
+        return [each for each in reports(await self._figures(), self._own["name"]) if each["key"] != self._own["key"]]
+
+    def _compare(self, found: str, others: list[Any]) -> None:
+        own = self._own
+        if found != own["id"]:
+            own["id"], own["rank"], self._seen = found, 1 + max((each["rank"] for each in others), default=0), {}
+        own["rank"] = min([own["rank"], *(each["rank"] for each in others if each["id"] == found)])
+        seen, self._seen = self._seen, {}
+        for other in others:
+            if other["id"] != found and (other["rank"], other["id"]) < (own["rank"], found):
+                key = other["key"], other["id"]
+                self._seen[key] = seen.get(key, set()) | {other["read"]}
+                if len(self._seen[key]) >= PROOF:
+                    raise OtherBroker(
+                        f"this member keeps its messages in {own['name']}, but {other['process']} uses another server or "
+                        "cluster with that vhost, so their jobs would not meet. Give all members the same ROTA_BROKER, whose "
+                        "hosts are nodes of one cluster. To change the server, stop all members first"
+                    )
