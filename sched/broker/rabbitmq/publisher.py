@@ -35,8 +35,8 @@ log = logging.getLogger(__name__)
 
 CONFIRM_TIMEOUT = 30.0
 """The time limit for a confirm, in seconds. A blocked connection has none."""
-_LOOKS = 10
-"""The checks within that limit."""
+_NONE_DUE = (0,) * 10
+"""The publishes that are due at each of the ten checks within that limit, at first."""
 SILENT_SECONDS = 10.0
 """A publish that has had no confirm for this long is a stall."""
 _REFUSALS = {
@@ -124,7 +124,7 @@ class Publisher(BrokerLink, protocol.Publisher):
         await calls.call(raw.confirm_delivery, ack_nack_callback=on_confirm)
         calls.lost.add_done_callback(lambda lost: wire.end(str(lost.result())))
         self._confirms, self._out = confirms, calls
-        self._watch_confirms([])
+        self._watch_confirms(*_NONE_DUE)
 
     def _detach(self) -> None:
         self._out = None
@@ -136,21 +136,21 @@ class Publisher(BrokerLink, protocol.Publisher):
         method = frame.method
         self._confirms.settle(method.delivery_tag, multiple=method.multiple, acked=isinstance(method, spec.Basic.Ack))
 
-    def _watch_confirms(self, earlier: list[int]) -> None:
-        """Drops the connection if a confirm is overdue. `earlier` has the number of the last publish at each of the latest checks.
+    def _watch_confirms(self, expected: int, *later: int) -> None:
+        """Drops the connection if publishes up to number `expected` are still not confirmed. `later` are for the next checks.
 
         A blocked connection is spared, because it answers when the alarm ends.
         """
         if self._out is None:
             return
         limit = self._out.wire.patience(CONFIRM_TIMEOUT)
-        if len(earlier) == _LOOKS and self._confirms.settled_through < earlier[0] and not self.blocked:
+        if self._confirms.settled_through < expected and not self.blocked:
             if message := self._confirms.overdue(SILENT_SECONDS):  # it goes on until the next try is as old
                 self._refused(message, Publish.UNKNOWN, SILENT_SECONDS)
             self._out.wire.abort(f"a publish was not confirmed within {limit:.0f} s")
             return
-        published = [] if self.blocked else [*earlier, self._confirms.published][-_LOOKS:]
-        self._watch = asyncio.get_running_loop().call_later(limit / _LOOKS, self._watch_confirms, published)
+        due = _NONE_DUE if self.blocked else (*later, self._confirms.published)
+        self._watch = asyncio.get_running_loop().call_later(limit / len(_NONE_DUE), self._watch_confirms, *due)
 
 
 def _properties(message: Outgoing, wire: Wire) -> spec.BasicProperties:
