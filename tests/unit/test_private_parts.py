@@ -36,6 +36,7 @@ OWN = {
     "_begin",
     "_do",
     "_like",
+    "_commits",
     "_link",
     "_pools",
     "_queues",
