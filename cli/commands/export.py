@@ -77,7 +77,7 @@ def _export_day(client: Client, text: str, out: str | None, which: Mapping[str, 
         with _whole_file(path, force=force) as sink:
             done = {**_write(client, day, which, sink), "file": str(path)}
     if not done["complete"]:
-        output.complain(f"{day} is not over yet: runs that end later are missing")
+        output.complain(f"{day} is not over yet: runs that end later, or the results of their handlers, are missing")
     line = f"{day}: {count_text(done['rows'], 'run')}, {size_text(done['bytes'])}"
     if done["file"]:
         output.report(done, f"{line}, in {done['file']}")
@@ -105,7 +105,7 @@ def _write(client: Client, day: str, which: Mapping[str, Any], sink: BinaryIO) -
     if day not in days:
         raise NotFound(f"there is no history of {day}: `rota export --list` shows the available days")
     packer, digest = zlib.compressobj(9, wbits=31), hashlib.sha256()  # 31 selects the gzip format
-    rows = size = 0
+    rows, size, complete = 0, 0, not days[day]["open"]
     client.brief = False
 
     def put(packed: bytes) -> int:
@@ -116,8 +116,9 @@ def _write(client: Client, day: str, which: Mapping[str, Any], sink: BinaryIO) -
     for run in client.runs(day=day, **which):
         line = jsonlib.dumps({name: value for name, value in run.items() if name != "state"}, ensure_ascii=False)
         rows, size = rows + 1, size + put(packer.compress(f"{line}\n".encode()))
+        complete &= run.get("late_result") != "pending"
     size += put(packer.flush())
-    written = {"bytes": size, "sha256": digest.hexdigest(), "complete": not days[day]["open"]}
+    written = {"bytes": size, "sha256": digest.hexdigest(), "complete": complete}
     return {"day": day, "rows": rows, **written, "file": None}
 
 

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pika
 import psycopg
 import pytest
-from rota import Client, __version__
+from rota import Call, Client, __version__
 from rota.cli.commands import doctor as doctor_command
 from rota.cli.commands.doctor import examine
 from rota.sched.broker.messages import PROBE
@@ -249,3 +249,11 @@ def test_doctor_finds_each_of_twelve_seeded_faults_and_nothing_else(fleet, monke
     scheduler.terminate()
     assert scheduler.wait(BOUND) == 0
     assert "no_scheduler" in problems()
+
+
+def test_doctor_does_not_ask_for_a_worker_for_the_message_of_a_cancelled_run(fleet):
+    with Client.open(fleet.store) as client:
+        job = client.submit(Call("noop", {}, "mial"))
+        fleet.until("the message", lambda: fleet.doctor()[1].get("consumers"))
+        client.cancel(job)
+    fleet.until("the next figures of the scheduler", lambda: "consumers" not in fleet.doctor()[1])

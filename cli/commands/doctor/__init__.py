@@ -100,6 +100,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
     store = open_store(settings.store)
     identity, in_use, queues, members = None, None, [], []
     figures: Sequence[Mapping[str, Any]] = ()
+    unneeded: list[str] = []
     zone_check = zones([], datetime.now(UTC).year)
     with closing(store.link("doctor")) as link:
         try:
@@ -111,6 +112,7 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             pass  # the store's own checkup below reports the reason
         else:
             queues = [row["name"] for row in status.queues]
+            unneeded = [row["name"] for row in status.queues if row["ready"] == 0]
             in_use = status.broker if any(each["state"] == "live" for each in status.members) else None
             now = datetime.fromisoformat(status.now)
             offset = clock_offset(now.timestamp(), before, time.time())
@@ -118,7 +120,13 @@ def examine(settings: Settings, *, fix_fence: bool = False, take_broker: bool = 
             members = [clocks(status.members, offset), *_members(status)]
         broker, highest = asyncio.run(
             check_broker(
-                settings, identity, filter(NAME.fullmatch, queues), take=take_broker, in_use=in_use, figures=figures
+                settings,
+                identity,
+                filter(NAME.fullmatch, queues),
+                take=take_broker,
+                in_use=in_use,
+                figures=figures,
+                unneeded=unneeded,
             )
         )
         try:

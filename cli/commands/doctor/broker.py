@@ -16,7 +16,7 @@ from rota.sched.broker.work import decode
 from rota.sched.member.same_server import reports
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable, Mapping
+    from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 
     from rota.sched.broker.messages import Got
     from rota.sched.broker.protocol import Link
@@ -34,11 +34,13 @@ async def check_broker(
     take: bool,
     in_use: str | None = None,
     figures: Iterable[Mapping[str, Any]] = (),
+    unneeded: Collection[str] = (),
 ) -> tuple[list[Check], int]:
     """Checks the broker. Also returns the highest dispatch number among the first messages of the work queues.
 
     in_use: the name of the broker that live members use.
     figures: those of the live members, which name their server.
+    unneeded: the queues in which the status counts no message. Those that are left there belong to ended runs.
     """
     if not settings.broker:
         return [Check("broker", "warning", "not checked", "set ROTA_BROKER or give --broker")], 0
@@ -64,7 +66,8 @@ async def check_broker(
                     highest = max(highest, *(work.dispatch for work in decode(got.body)))
         if own is None:
             checks.append(Check("broker", "ok", f"messages are in {name}"))
-        async for check in own.checks(link, _queue_checks(link, queues)) if own else _queue_checks(link, queues):
+        of_queues = _queue_checks(link, queues, unneeded)
+        async for check in own.checks(link, of_queues) if own else of_queues:
             checks.append(check)
     except RotaError as error:
         checks.append(Check("broker", "failed", str(error), (own and own.remedy(error)) or "see the message"))
@@ -73,14 +76,14 @@ async def check_broker(
     return [*checks, *(own.rules(settings.broker_management, settings.ack_timeout) if own else ())], highest
 
 
-async def _queue_checks(link: Link, queues: list[str]) -> AsyncIterator[Check]:
+async def _queue_checks(link: Link, queues: list[str], unneeded: Collection[str]) -> AsyncIterator[Check]:
     """Checks for messages that are waiting although they should not."""
     for queue in queues:
         depth = await link.passive(work_queue(queue))
         if depth and not depth.known:
             remedy = "check RabbitMQ's nodes, and `rabbitmqctl list_unresponsive_queues`"
             yield Check("queues", "failed", f"queue {queue} does not answer", remedy)
-        elif depth and depth.messages and not depth.consumers:
+        elif depth and depth.messages and not depth.consumers and queue not in unneeded:
             text = f"queue {queue} has {count_text(depth.messages, 'message')} but no consumer"
             yield Check("consumers", "failed", text, f"start `rota worker --queue {queue}`")
     for name in (DEAD, COMMAND_QUEUE):

@@ -1,6 +1,7 @@
 """Django's test runner runs these, on Postgres and on SQLite (`test_django_project.py`)."""
 
 # ruff: noqa: PT027 - pytest does not run these
+import functools
 from contextlib import suppress
 from datetime import timedelta
 
@@ -83,6 +84,8 @@ class WithoutSandbox(TestCase):
     def test_the_setting_allows_larger_arguments(self):
         text = "x" * 1_100_000
         self.assertRaisesMessage(UsageError, "ROTA_MAX_ARGS", tasks.echo.enqueue, text)
+        repeated = functools.reduce(lambda half, _: [half, half], range(40), "x")
+        self.assertRaisesMessage(UsageError, "bytes of JSON or more", tasks.echo.enqueue, repeated)
         with override_settings(ROTA={**settings.ROTA, "MAX_ARGS": "2MiB"}):
             result = tasks.echo.enqueue(text)
         assert tasks.echo.get_result(result.id).args == [text]

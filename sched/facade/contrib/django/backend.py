@@ -25,6 +25,7 @@ from rota.contrib.django.tasks_api import (
 from rota.sched.apps.load_app import find_app
 from rota.sched.base.errors import UsageError
 from rota.sched.base.ids import check_name
+from rota.sched.base.sizes import refuse_far_too_large
 from rota.sched.model.policy import Retry, positive
 from rota.sched.timing.schedule import Once, at
 
@@ -93,6 +94,7 @@ class RotaBackend(BaseTaskBackend):  # type: ignore[misc]  # Django has no types
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Stores the task. If Rota's store is Django's database, the task exists only once the transaction commits."""
         self.validate_task(task)
+        refuse_far_too_large([args, kwargs], objects=False)  # Django would copy them first
         result = base.TaskResult(
             task=task,
             id="",

@@ -42,7 +42,10 @@ _KEPT = (
     *RESTORED,
 )
 """The settings that RESET ALL leaves alone, or takes away from a group."""
-_ROTAS = "add_(job|run|history|queue)_event|react_to_death|keep_(waiting|runner)|check_redrive|move_ties|tell_end|canonical_json|submit"
+_ROTAS = (
+    "add_(job|run|history|queue)_event|react_to_death|keep_(waiting|runner)|check_redrive|move_ties|tell_end|canonical_json|submit"
+    "|send_notice|notify_at_commit"
+)
 """Rota's functions. A role named `rota` creates its own in the same schema."""
 _SESSION = f"""select {", ".join(f"current_setting('{name}')" for name in _KEPT)} where exists (
     select from pg_proc where oid >= 16384 and prolang not in (12, 13)
