@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.check import Check
 from rota.sched.base.durations import count_text
 from rota.sched.base.errors import NotFound, RotaError, UsageError
 from rota.sched.broker import name_of, open_broker, parked
-from rota.sched.broker.protocol import Browsing, Examined
+from rota.sched.broker.protocol import Browsing, Examined, Identifying
 from rota.sched.broker.topology import COMMAND_QUEUE, DEAD, PARKED, work_queue
 from rota.sched.broker.work import decode
+from rota.sched.member.same_server import reports
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable
+    from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 
     from rota.sched.broker.messages import Got
     from rota.sched.broker.protocol import Link
@@ -26,34 +27,47 @@ PEEKED = 20
 
 
 async def check_broker(
-    settings: Settings, store: str | None, names: Iterable[str], *, take: bool, in_use: str | None = None
+    settings: Settings,
+    store: str | None,
+    names: Iterable[str],
+    *,
+    take: bool,
+    in_use: str | None = None,
+    figures: Iterable[Mapping[str, Any]] = (),
+    unneeded: Collection[str] = (),
 ) -> tuple[list[Check], int]:
     """Checks the broker. Also returns the highest dispatch number among the first messages of the work queues.
 
     in_use: the name of the broker that live members use.
+    figures: those of the live members, which name their server.
+    unneeded: the queues in which the status counts no message. Those that are left there belong to ended runs.
     """
     if not settings.broker:
         return [Check("broker", "warning", "not checked", "set ROTA_BROKER or give --broker")], 0
     broker = open_broker(settings.broker, settings.namespace, store=settings.store)
     own = broker if isinstance(broker, Examined) else None
     queues, highest, checks = list(names), 0, list[Check]()
+    remedy = "give doctor the ROTA_BROKER and ROTA_NAMESPACE of the members"
     if in_use not in {None, name := name_of(broker)}:
         text = f"the members use {in_use}, but ROTA_BROKER names {name} here"
-        checks.append(
-            Check("same broker", "failed", text, "give doctor the ROTA_BROKER and ROTA_NAMESPACE of the members")
-        )
+        checks.append(Check("same broker", "failed", text, remedy))
     link = broker.publisher("rota doctor")
     try:
         await link.start(10, store=None if take else store)
         if own and take and store:
             await own.take_over(link, store)
+        ids = [each["id"] for each in reports(figures, name)]
+        if ids and isinstance(link, Identifying) and await link.server_id(ids[0]) not in {None, *ids}:
+            text = f"the members use {name} on another RabbitMQ server or cluster than ROTA_BROKER names here"
+            checks.append(Check("same broker", "failed", text, remedy))
         for queue in queues:
             for got in await _first(link, work_queue(queue)):
                 with suppress(UsageError):
                     highest = max(highest, *(work.dispatch for work in decode(got.body)))
         if own is None:
             checks.append(Check("broker", "ok", f"messages are in {name}"))
-        async for check in own.checks(link, _queue_checks(link, queues)) if own else _queue_checks(link, queues):
+        of_queues = _queue_checks(link, queues, unneeded)
+        async for check in own.checks(link, of_queues) if own else of_queues:
             checks.append(check)
     except RotaError as error:
         checks.append(Check("broker", "failed", str(error), (own and own.remedy(error)) or "see the message"))
@@ -62,14 +76,14 @@ async def check_broker(
     return [*checks, *(own.rules(settings.broker_management, settings.ack_timeout) if own else ())], highest
 
 
-async def _queue_checks(link: Link, queues: list[str]) -> AsyncIterator[Check]:
+async def _queue_checks(link: Link, queues: list[str], unneeded: Collection[str]) -> AsyncIterator[Check]:
     """Checks for messages that are waiting although they should not."""
     for queue in queues:
         depth = await link.passive(work_queue(queue))
         if depth and not depth.known:
             remedy = "check RabbitMQ's nodes, and `rabbitmqctl list_unresponsive_queues`"
             yield Check("queues", "failed", f"queue {queue} does not answer", remedy)
-        elif depth and depth.messages and not depth.consumers:
+        elif depth and depth.messages and not depth.consumers and queue not in unneeded:
             text = f"queue {queue} has {count_text(depth.messages, 'message')} but no consumer"
             yield Check("consumers", "failed", text, f"start `rota worker --queue {queue}`")
     for name in (DEAD, COMMAND_QUEUE):
