@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import logging
 import struct
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pika import exceptions, spec
@@ -150,7 +151,7 @@ class Publisher(BrokerLink, protocol.Publisher):
             self._out.wire.abort(f"a publish was not confirmed within {limit:.0f} s")
             return
         due = _NONE_DUE if self.blocked else (*later, self._confirms.published)
-        self._watch = asyncio.get_running_loop().call_later(limit / len(_NONE_DUE), self._watch_confirms, *due)
+        self._watch = asyncio.get_running_loop().call_later(limit / len(_NONE_DUE), partial(self._watch_confirms, *due))
 
 
 def _properties(message: Outgoing, wire: Wire) -> spec.BasicProperties:
