@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING
 from mutations import MUTATIONS, Edit, Mutation
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator
 
 ROOT = Path(__file__).resolve().parents[2]
 PYTEST = Path(sys.executable).parent / "pytest"
@@ -58,7 +58,7 @@ def main(names: list[str]) -> int:
         for n in range(AT_ONCE):
             subprocess.run([sys.executable, ROOT / "tools" / "package_view.py", Path(folder, str(n))], check=True)
             views.put(Path(folder, str(n)))
-        if run(Path(folder, "0"), [f"-n{AT_ONCE}", *tests], BOUND * len(tests)) != PASSED:
+        if run(Path(folder, "0"), [f"-n{AT_ONCE}", *tests], BOUND * len(tests), expected={PASSED}) != PASSED:
             print("the tests fail without any mutation", file=sys.stderr)
             return 1
 
@@ -112,7 +112,7 @@ def forget(file: Path) -> Path:
     return file
 
 
-def run(view: Path, tests: list[str], bound: float = BOUND) -> int:
+def run(view: Path, tests: list[str], bound: float = BOUND, expected: Collection[int] = (PASSED, FAILED)) -> int:
     """Run tests with the package in `view` and return pytest's exit code, or MEANINGLESS for invalid code."""
     env = {**os.environ, "PYTHONPATH": str(view), "PYTHONDONTWRITEBYTECODE": "", "MAKELEVEL": "1"}
     try:
@@ -122,7 +122,7 @@ def run(view: Path, tests: list[str], bound: float = BOUND) -> int:
     except subprocess.TimeoutExpired:
         return FAILED
     code = MEANINGLESS if any(word in done.stdout for word in NONSENSE) else done.returncode
-    if code not in {PASSED, FAILED}:
+    if code not in expected:
         print(done.stdout[-2000:], done.stderr[-2000:], file=sys.stderr)
     return code
 
