@@ -34,7 +34,7 @@ class LineFormatter(logging.Formatter):
             "message": mask_text(record.message[: 2 * _LIMIT])[:_LIMIT],
         }
         if (ctx := current_run()) is not None:
-            found |= {"run": ctx.idempotency_key, "handler": ctx.handler}
+            found |= {"run": ctx.idempotency_key.partition("/")[0], "handler": ctx.handler}
         if record.exc_info:
             text = record.exc_text or self.formatException(record.exc_info)
             found["traceback"] = mask_text(text[-2 * _LIMIT :])[-_LIMIT:]

@@ -108,7 +108,7 @@ class SimulatedWorker:
         if attempt.pending:
             assert self._pools is not None
             end = end_alone(self._pools, attempt, end, 0.5)
-        end = attempt.logged(end)._replace(redispatch=attempt.run.limited or not defers)
+        end = attempt.logged(end)._replace(redispatch=end.redispatch or attempt.run.limited or not defers)
         if self._limits:
             self._breakers.record(attempt.handler.limit, end)
             for change in self._breakers.changes():

@@ -91,7 +91,11 @@ def _joined(parent: object, state: object) -> str | None:
 
 
 def span(
-    handler: str, queue: str, trace: str | None, attributes: dict[str, Any], signals: tuple[type[Exception], ...] = ()
+    handler: str,
+    queue: str,
+    trace: str | None,
+    attributes: dict[str, Any],
+    signals: tuple[type[BaseException], ...] = (),
 ) -> AbstractContextManager[object]:
     """Returns a context that records the span of an attempt. Does nothing if the program does not use OpenTelemetry.
 
@@ -132,7 +136,9 @@ def _opted_in() -> bool:
 
 
 @contextmanager
-def _without_errors_for(signals: tuple[type[Exception], ...], started: AbstractContextManager[Any]) -> Iterator[object]:
+def _without_errors_for(
+    signals: tuple[type[BaseException], ...], started: AbstractContextManager[Any]
+) -> Iterator[object]:
     with started as recording:
         try:
             yield recording

@@ -18,7 +18,7 @@ from rota.sched.model.dead import PORTION, mentions
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.filters import JOB_FILTERS, RUN_FILTERS, checked
 from rota.sched.model.names import find_handler
-from rota.sched.model.states import STATES
+from rota.sched.model.states import LISTED_STATES
 from rota.sched.store.common.needs.graph import above, top_down
 from rota.sched.store.transaction import transaction
 from rota.sched.store.views import JOB_STATES, Filter
@@ -57,7 +57,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
 
     check_flags(everything=everything, dry_run=dry_run, members=members)
     check_callback(progress, "progress")
-    check_state(state, JOB_STATES + STATES)
+    check_state(state, JOB_STATES + LISTED_STATES)
     if limit is not None:
         check_count(limit, "limit")
     given = checked(which)
@@ -80,7 +80,7 @@ def cancelling(  # noqa: PLR0913 - the fields of the request
             f"only dead runs have a {name}, and they cannot be cancelled: discard them, or select by error"
         )
     kinds: list[RowKind] = []
-    if state not in STATES and all(which.get(name) is None for name in RUN_FILTERS.keys() - JOB_FILTERS.keys()):
+    if state not in LISTED_STATES and all(which.get(name) is None for name in RUN_FILTERS.keys() - JOB_FILTERS.keys()):
         kinds.append("job")
     if state not in JOB_STATES:
         kinds.append("run")

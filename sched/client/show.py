@@ -6,6 +6,7 @@ History has one row for a series of skipped ticks, under the first of them. This
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
@@ -14,6 +15,8 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import key_or_run, split_run
 from rota.sched.model.declared_schedules import stored_schedule
 from rota.sched.model.job import JobRef
+from rota.sched.store.common.steps import keeping_steps, shown
+from rota.sched.store.optional import KeptSteps, lacks
 from rota.sched.store.views import Filter, JobView
 from rota.sched.timing.edit import RULES
 from rota.sched.timing.plan import SERIES, series_end
@@ -43,7 +46,11 @@ def showing(store: Store, job: str, tick: str | None, past: int = 20) -> Plan[Jo
         if whole.job and _is_to_come(whole.job, tick) and tick <= (yield store.status()).now:
             return JobView(whole.id, whole.job)
         raise
-    return view
+    if lacks(store, KeptSteps):
+        return view
+    ticks = [run["scheduled_for"] for run in (*view.runs, *view.dead, *view.history)]
+    steps, signals = yield shown(keeping_steps(store), view.id, ticks)
+    return replace(view, steps=steps, signals=signals)
 
 
 def _skipped(store: Store, view: JobView, tick: str) -> Plan[Row | None]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from rota.sched.base.deprecation import warn_user
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from rota.sched.model.job import Call, JobRef
     from rota.sched.model.request import Options, Parts, Submittable
     from rota.sched.model.states import State
+    from rota.sched.model.steps import Signalled
     from rota.sched.store.views import JobState
     from rota.sched.timing.schedule import When
 
@@ -370,6 +372,46 @@ class WriteMethods(Base):
         return (yield from applying(self.store, app, self.name, prune=prune, dry_run=dry_run))
 
     @request
+    def signal(
+        self,
+        target: str | JobRef | RunKey,
+        name: str,
+        value: Any = None,
+        *,
+        key: str | None = None,
+        connection: object | None = None,
+    ) -> Plan[Signalled]:
+        """Sends a signal to a job, which receives it with `ctx.wait_for`. The store keeps a signal that comes before the wait.
+
+            client.signal("refund-7", "approved", True)
+
+        Args:
+            target: the job, in the forms of `get`. For a schedule, name one of its runs, as `JOB@TIME`.
+            name: the name of the signal.
+            value: a JSON value of at most 1 MiB, which the wait returns.
+            key: an idempotency key. The job gets only one signal with this key.
+            connection: sends the signal in a transaction of yours, as for `submit`. The job gets it once you commit.
+
+        Raises:
+            UsageError: an argument is invalid.
+            NotFound: the job or the run does not exist.
+            Refused: the job has ended, is a schedule, or has 10,000 signals. A dead run keeps the signal for its redrive.
+            Conflict: the key belongs to another signal of the job.
+        """
+        from rota.sched.client.show import named, naming
+        from rota.sched.model.steps import new_signal
+        from rota.sched.store.common.steps import keeping_steps, send_signal
+
+        signal = new_signal(name, value, key, self.name)
+        job, tick = yield from naming(self.store, str(target) if isinstance(target, RunKey) else named(target))
+        send = send_signal(keeping_steps(self.store), job, tick, signal)
+        remedy = "send it again with the same key" if key else "`rota show` lists the signals of the job"
+        sent: Signalled = (
+            (yield from plans.surely(lambda _: send, remedy)) if connection is None else (yield connection, send)
+        )
+        return sent if key else sent._replace(duplicate=False)
+
+    @request
     def redrive(  # noqa: PLR0913 - the fields of the request
         self,
         *runs: str | RunKey | JobRef,
@@ -377,6 +419,7 @@ class WriteMethods(Base):
         members_of: str | JobRef | None = None,
         args: Mapping[str, Any] | None = None,
         set_arg: Mapping[str, Any] | None = None,
+        from_step: str | None = None,
         per_second: float | None = None,
         dry_run: bool = False,
         progress: Progress | None = None,
@@ -395,6 +438,7 @@ class WriteMethods(Base):
             members_of: select the dead members of this job at all depths, instead of runs or filters.
             args: all new arguments for the runs, as for `update`. Rota warns if that drops a stored argument.
             set_arg: new values for some arguments, by name. The others stay. (`arg` is a filter here.)
+            from_step: repeat the step with this name, and all later ones. Default: continue after the last step.
             per_second: the rate at which the runs start. Default: all at once.
             dry_run: change nothing, and return what would be done.
             progress: a function that is called after each batch, with the result of the batch and the total number of dead runs
@@ -413,9 +457,11 @@ class WriteMethods(Base):
         from rota.sched.client.redrive import how_to_redrive, redriving, selecting
         from rota.sched.handlers.signature import by_name
         from rota.sched.model.dead import DeadResult
+        from rota.sched.model.steps import check_name
 
         chosen = yield from selecting(self.store, runs, which, everything=everything, members_of=members_of)
         how = how_to_redrive(self.name, by_name(args), per_second, by_name(set_arg))
+        how = how if from_step is None else replace(how, from_step=check_name(from_step, "from_step"))
         if chosen is None:
             return DeadResult()
         done = yield from redriving(self.store, chosen, how, progress=progress, dry_run=dry_run)

@@ -46,8 +46,10 @@ if TYPE_CHECKING:
     from rota.sched.handlers.context import current_run as current_run
     from rota.sched.handlers.exceptions import Cancel as Cancel
     from rota.sched.handlers.exceptions import NoRetry as NoRetry
+    from rota.sched.handlers.exceptions import NoSignal as NoSignal
     from rota.sched.handlers.exceptions import RetryAfter as RetryAfter
     from rota.sched.handlers.exceptions import Snooze as Snooze
+    from rota.sched.handlers.exceptions import Suspend as Suspend
     from rota.sched.model.backfill import Backfilled as Backfilled
     from rota.sched.model.dead import DeadResult as DeadResult
     from rota.sched.model.edits import Cancelled as Cancelled
@@ -63,6 +65,7 @@ if TYPE_CHECKING:
     from rota.sched.model.needs import BatchMember as BatchMember
     from rota.sched.model.on_dead import DeadRun as DeadRun
     from rota.sched.model.policy import Retry as Retry
+    from rota.sched.model.steps import Signalled as Signalled
     from rota.sched.model.submission import Submission as Submission
     from rota.sched.model.trends import HandlerFigures as HandlerFigures
     from rota.sched.model.trends import HandlerPeriod as HandlerPeriod
@@ -89,7 +92,7 @@ _HOMES = {
     "gateway.client.events": "Event",
     "apps.app": "App",
     "handlers.context": "Context RunFilter current_run",
-    "handlers.exceptions": "Cancel NoRetry RetryAfter Snooze",
+    "handlers.exceptions": "Cancel NoRetry NoSignal RetryAfter Snooze Suspend",
     "model.backfill": "Backfilled",
     "model.dead": "DeadResult",
     "model.edits": "Cancelled Edited Held PauseResult Triggered",
@@ -98,6 +101,7 @@ _HOMES = {
     "model.needs": "BatchMember",
     "model.on_dead": "DeadRun",
     "model.policy": "Retry",
+    "model.steps": "Signalled",
     "model.submission": "Submission",
     "store.status": "StatusView",
     "model.trends": "HandlerFigures HandlerPeriod",

@@ -42,6 +42,7 @@ from rota.sched.base.storable import loads
 from rota.sched.client import default
 from rota.sched.client.client import Client
 from rota.sched.handlers.context import CURRENT
+from rota.sched.handlers.exceptions import Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
 from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
@@ -88,7 +89,7 @@ class Ran:
     """An attempt of a run.
 
     at: the sandbox's time when it began.
-    outcome: `succeeded`, `retry`, `snooze`, `dead` or `cancelled`, or `lost` if the worker was killed.
+    outcome: `succeeded`, `retry`, `snooze`, `sleep`, `dead` or `cancelled`, or `lost` if the worker was killed.
     error: the exception that the handler or one of its writes raised.
     """
 
@@ -325,6 +326,7 @@ class Sandbox:
         if end.dies:
             failure_log.log_death(attempt, end, error)
         outcome = "dead" if end.dies else "succeeded" if end.kind == "completed" else end.kind
+        outcome, error = ("sleep", None) if end.sleeps and outcome == "snooze" else (outcome, error)
         self.runs.append(self._ran(attempt.run, at, outcome, end, error))
         if fault == "delivered twice":
             self._worker.begin(message)
@@ -346,7 +348,7 @@ class Sandbox:
                 return (_in_thread(call) if in_async_test else call()), None
         except Interrupted:
             raise KeyboardInterrupt from None
-        except (Exception, SystemExit, KeyboardInterrupt, asyncio.CancelledError) as error:  # noqa: BLE001 - not `pytest.fail`
+        except (Exception, SystemExit, KeyboardInterrupt, asyncio.CancelledError, Suspend, BaseExceptionGroup) as error:  # noqa: BLE001 - not `pytest.fail`
             return None, error
 
     def _await(self, coroutine: Coroutine[Any, Any, Any], variables: Variables | None = None) -> Any:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
     from datetime import datetime
     from typing import Unpack
 
@@ -16,12 +16,15 @@ if TYPE_CHECKING:
     import sqlalchemy as sa
     from rota.sched.model.job import Call, JobRef
     from rota.sched.model.needs import BatchMember
+    from rota.sched.model.policy import Duration
     from rota.sched.model.request import Options, Submittable
     from rota.sched.timing.schedule import When
     from sqlalchemy.ext.asyncio import AsyncConnection
 
     Parameters = Mapping[str, Any] | Sequence[Mapping[str, Any]] | None
 
+P = ParamSpec("P")
+T = TypeVar("T")
 S_co = TypeVar("S_co", covariant=True)
 A_co = TypeVar("A_co", covariant=True)
 
@@ -97,7 +100,10 @@ class Context(Protocol):
 
     @property
     def idempotency_key(self) -> str:
-        """A key that is unique to this run and the same for all its attempts and redrives. Pass it to APIs that deduplicate."""
+        """A key that is unique to this run and the same for all its attempts and redrives. Pass it to APIs that deduplicate.
+
+        Inside a step, it is the run's key, a slash, and the name of the step.
+        """
 
     @property
     def deadline(self) -> datetime | None:
@@ -137,6 +143,64 @@ class Context(Protocol):
         Takes the items of `Client.submit_many`, each of which counts as one write. The call is the same in `def` and `async def`.
         The attempt fails if no job needs this one, or if the new members would close a cycle.
         """
+
+    def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Calls a function, and stores its result under a name. Later attempts of the run get that result without the call.
+
+        What the function records with `write` and `follow`, or writes in a `transaction`, commits together with its result. If it raises,
+        nothing is stored. The result has the type of the function's return annotation, and at most 1 MiB of JSON.
+
+        Raises:
+            NoRetry: the run has used the name before, the result cannot be stored, or a stored result does not fit the annotation.
+            Superseded: the run was taken from this attempt.
+        """
+
+    @overload
+    async def astep(
+        self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T: ...
+    @overload
+    async def astep(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    async def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Runs a step in an async handler, as `step` does. A function that is not async gets a thread. Steps can run side by side."""
+
+    def sleep(self, name: str, duration: Duration) -> None:
+        """Lets the run sleep, without a worker. Afterwards the handler starts from its first line, and this call returns.
+
+        Args:
+            name: the name of this sleep among the steps of the run.
+            duration: seconds, a timedelta, or text such as "14d". It counts from the first call.
+        """
+
+    async def asleep(self, name: str, duration: Duration) -> None:
+        """Sleeps in an async handler, as `sleep` does."""
+
+    def wait_for(
+        self,
+        signal: str | Sequence[str],
+        *,
+        timeout: Duration | None = None,
+        default: Any = ...,
+        name: str | None = None,
+    ) -> Any:
+        """Returns the value of a signal of `Client.signal`. Until it comes, the run sleeps, as with `sleep`.
+
+        Args:
+            signal: its name. With a list of names, the call returns the first signal that comes, as a pair of its name and its value.
+            timeout: the longest wait, counted from the first call. Default: for ever.
+            default: what the call returns after the timeout. Without it, the call raises NoSignal.
+            name: the name of this wait among the steps of the run. Default: that of the signal. Give one to wait for a signal again.
+        """
+
+    async def await_for(
+        self,
+        signal: str | Sequence[str],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109 - the store keeps it
+        default: Any = ...,
+        name: str | None = None,
+    ) -> Any:
+        """Waits for a signal in an async handler, as `wait_for` does."""
 
     def members(self) -> Iterator[BatchMember]:
         """Lists the jobs that this one has needed, with their outcomes and results, in a sync handler. It reads them page by page.
@@ -249,5 +313,5 @@ class RunFilter(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         """Adds the attributes `run` and `handler`."""
         ctx = current_run()
-        record.run, record.handler = ("-", "-") if ctx is None else (ctx.idempotency_key, ctx.handler)
+        record.run, record.handler = ("-", "-") if ctx is None else (ctx.idempotency_key.partition("/")[0], ctx.handler)
         return True

@@ -27,6 +27,14 @@ class NoRetry(Exception):  # noqa: N818 - a signal to the worker
         self.reason = reason
 
 
+class NoSignal(NoRetry):
+    """`ctx.wait_for` raises this if its timeout passes, and it has no `default`. Unless you catch it, the run is dead at once."""
+
+
+class Suspend(BaseException):
+    """`ctx.sleep` and `ctx.wait_for` raise this to end an attempt until the wait is over. Do not catch it: the run sleeps anyway."""
+
+
 class UnknownArgument(NoRetry):
     """A job has an argument or a value that its handler does not know. Newer code may have submitted it, so a worker defers the run."""
 

@@ -92,6 +92,12 @@ class Returns:
             return stored if loses(stored, loaded) else loaded
         return stored
 
+    def load_exactly(self, stored: Any) -> Any:
+        """Like `load`, but raises UsageError for a stored result that does not fit the annotation."""
+        if self._converter is not None:
+            return self._converter.load(stored, PATH)
+        return plain_json.load(self._schema or {}, stored, PATH)
+
     def _comes_back_as_json(self, value: Any) -> bool:
         """Whether `json` takes a value, and `load` makes no object of it. The annotation does not bind `ctx.result`, and it can be wrong."""
         try:

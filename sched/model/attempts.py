@@ -107,7 +107,17 @@ SPOILED = "after_commit"
 """The key in an error that came after the run's completion had committed."""
 
 EndKind = Literal[
-    "succeeded", "dead", "cancelled", "retry", "snooze", "release", "checkpoint", "progress", "completed", "pardon"
+    "succeeded",
+    "dead",
+    "cancelled",
+    "retry",
+    "snooze",
+    "release",
+    "checkpoint",
+    "progress",
+    "completed",
+    "pardon",
+    "step",
 ]
 
 
@@ -124,6 +134,9 @@ class End(NamedTuple):
         It replaces NO_RESULT, and ends `goes_on`. If its own `result` is NO_RESULT, the handler has returned None. With `spoiled`, the run is dead.
     pardon: a sweep has taken the run from this attempt, whose worker only lacked a connection. That loss does not count.
 
+    step: the attempt continues. The step with the name `reason` has this `result` and `number`, and took `seconds`. The run gets all
+        its attempts again, and with `redispatch` also its `retry_for`. The store rejects a step that it already has.
+
     With `redispatch`, the run has no message left in the broker, so a scheduler has to publish one when the run is due.
 
     hold: the error is the fault of a service, not of the run. The handler's limit pauses for this many seconds, or with 0 its breaker
@@ -134,6 +147,7 @@ class End(NamedTuple):
     spoiled: the handler has failed after the completion. Its error has the key SPOILED, so nothing repeats the run.
     policy: the job's own policy, which a spoiled run needs, and history does not keep.
     goes_on: the handler has not ended with this success. It can still fail, so `wait` and the jobs that need it wait for its end.
+    sleeps: after a snooze, the run sleeps until one of the waits with these names ends. They are a list in JSON text.
     """
 
     key: RunKey
@@ -151,6 +165,8 @@ class End(NamedTuple):
     spoiled: bool = False
     policy: str | None = None
     goes_on: bool = False
+    number: int = 0
+    sleeps: str | None = None
 
     @property
     def dies(self) -> bool:

@@ -146,6 +146,8 @@ class Redrive:
     """The rate at which the runs are dispatched."""
     arg: str | None = None
     """New values for some arguments, as JSON text. Only a store with `redrives_arg` gets them."""
+    from_step: str | None = None
+    """The runs repeat this step and the later ones. A run that lacks it stays dead."""
 
     def args_after(self, old: str) -> str | None:
         """The new arguments of a run, as JSON text. None if they stay."""

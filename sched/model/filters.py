@@ -62,6 +62,7 @@ class Selection:
     error: text within the reason or the errors of a run. Case does not matter.
     cause: what killed dead runs, as `rota.sched.model.dead.cause_of` returns it.
     backfilled: whether a backfill has made the run.
+    awaits: the name of a signal for which a run waits, or was waiting when it ended.
     since, until: bounds for the time when a job was created, or when a run was claimed, died or ended.
     """
 
@@ -82,6 +83,7 @@ class Selection:
     backfilled: Annotated[
         bool | None, About("", "Only the runs of backfills, or only others.", "yes", "flag", "runs")
     ] = None
+    awaits: Annotated[str | None, About("SIGNAL", "Only runs that wait for this signal.", "approved", of="runs")] = None
     since: Annotated[
         datetime | None, About("T", "Only from this time on: RFC 3339, or an age such as 2h.", "2h", "time")
     ] = None
@@ -131,6 +133,7 @@ class RunKeywords(JobKeywords, total=False):
     error: str | None
     cause: str | None
     backfilled: bool | None
+    awaits: str | None
 
 
 class Which(RunKeywords, total=False):

@@ -17,7 +17,7 @@ from rota.sched.model.attempts import KEPT, NO_RESULT, SPOILED, Begun, Death, Di
 from rota.sched.model.attempts import Begins as Begins  # noqa: PLC0414 - stores import it from here
 from rota.sched.model.attempts import EndKind as EndKind  # noqa: PLC0414 - as above
 from rota.sched.model.job import INHERITED
-from rota.sched.model.limits.gates import only_alone
+from rota.sched.model.limits.gates import JOB, only_alone
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import STATES, Outcome, State, is_idle, is_pending, lose
 
@@ -122,6 +122,17 @@ class Run(NamedTuple):
     def idle(self) -> bool:
         """Whether the run waits for its message, or for its retry."""
         return is_idle(self.live_state)
+
+    @property
+    def asleep(self) -> bool:
+        """Whether the run sleeps, or waits for a signal (`sched/model/steps.py`)."""
+        return self.retry_at is not None and self.retry_at == self.claimed_at and self.state == "retrying"
+
+    def sleeping_until(self, at: str) -> Run:
+        """A run that has no message sleeps, and then has all its attempts. It keeps only the gate of its job."""
+        limits = self.limits if f'["{JOB}' in (self.limits or "") else None
+        run = self._replace(retry_at=at, ready_at=at, claimed_at=at, due_at=at, expires_at=None)
+        return run._replace(attempt=0, losses=0, limits=limits)
 
     def late(self, now: str) -> bool:
         """Whether it is too late to begin the run."""
@@ -230,6 +241,8 @@ class Run(NamedTuple):
             return None
         if end.kind == "checkpoint":
             return self._replace(checkpoint=end.result)
+        if end.kind == "step":
+            return self._replace(attempt=1, losses=0, expires_at=None, due_at=now if end.redispatch else self.due_at)
         if end.kind == "progress":
             return self._replace(progress=json.dumps({**json.loads(end.result or "{}"), "at": now}))
         run = self._replace(errors=with_error(self.errors, end.error, now))
@@ -375,7 +388,9 @@ class Run(NamedTuple):
         return run._replace(state="retrying", dispatch=0, retry_at=again, ready_at=again)
 
     def set_back(self, now: str) -> Run:
-        """The store's clock was set back to `now`. A retry keeps its delay, counted from now."""
+        """The store's clock was set back to `now`. A retry keeps its delay, counted from now. A sleep keeps its end."""
+        if self.asleep:
+            return self
         latest = [each for each in json.loads(self.errors or "[]") if each.get("type") != "MessageLost"][-1:]
         failed = max([str(self.begun_at), *(str(error.get("at")) for error in latest)])
         retry, ready = self.retry_at, self.ready_at

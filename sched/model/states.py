@@ -21,6 +21,8 @@ MemberKind = Literal["scheduler", "worker"]
 MemberState = Literal["live", "left", "dead"]
 
 STATES: tuple[State, ...] = get_args(State)
+LISTED_STATES = (*STATES, "sleeping")
+"""The states of live runs in lists. A run that sleeps or waits for a signal is stored as `retrying` (`sched/model/steps.py`)."""
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
 
 LOSSES_LIMIT = 3

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from rota.sched.model.job import NewJob
     from rota.sched.model.limits.held import HeldRun
     from rota.sched.model.names import Clash, HandlerRow
+    from rota.sched.model.steps import Step
     from rota.sched.store.user_writes import Patience, Write
     from rota.sched.store.values import Event, EventView
     from rota.sched.store.views import Check, RowKind
@@ -289,6 +290,15 @@ class Starts(Protocol):
         raise UsageError(_NO_STARTS)
 
 
+class KeptSteps(Protocol):
+    """A store that keeps steps and signals also has the statements of `rota.sched.store.common.steps.Stepping`."""
+
+    def steps_of(self, key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+        """All steps of a run, or the one with this name."""
+        yield from ()
+        return []
+
+
 class KeyOrder(Protocol):
     """Without this, two large submits that have the same keys in different orders can deadlock."""
 
@@ -423,6 +433,7 @@ class Capabilities(
     MemberFigures,
     Mailboxes,
     Starts,
+    KeptSteps,
     KeyOrder,
     LockWaits,
     SideEffects,

@@ -60,6 +60,10 @@ COLUMNS: dict[RowKind, str] = {
 """
 
 
+STEP_COLUMNS = "scheduled_for step_name number begun_at ended_at result bytes until signals signal_name"
+SIGNAL_COLUMNS = "scheduled_for signal_name value bytes key sent_at sent_by taken_by"
+"""The keys of a job's steps and signals."""
+
 JobState = Literal["scheduled", "paused"]
 JOB_STATES: tuple[JobState, ...] = get_args(JobState)
 
@@ -245,6 +249,9 @@ class JobView:
     needs: None unless the job waits for other jobs. It then has the number of its `members` at all depths, and their numbers by state
         in `states`. `direct` has both for the first level. `left` counts those that it waits for, and `blocking` the dead ones among
         these. `dead` has up to five ids, the blocking ones first. `open` has the id of one direct member in each state that is open.
+    steps: the latest 100 steps of these runs, with the keys scheduled_for, step_name, number, begun_at, ended_at, result and bytes. A
+        wait also has `signals`, `until` if it has an end, and the `signal_name` that has ended it. A result over 2,000 bytes is None.
+    signals: the latest 100 signals, with signal_name, value, bytes, key, sent_at, sent_by, and the wait that it was `taken_by`.
     """
 
     id: str
@@ -253,6 +260,8 @@ class JobView:
     dead: list[Row] = field(default_factory=list)
     history: list[Row] = field(default_factory=list)
     needs: Row | None = None
+    steps: list[Row] = field(default_factory=list)
+    signals: list[Row] = field(default_factory=list)
 
     @property
     def state(self) -> str:
@@ -268,5 +277,6 @@ class JobView:
         return str(self.history[0]["outcome"]) if self.history else "unknown"
 
     def to_json(self) -> Row:
-        """The keys are id, state, job, runs, dead and history, and needs while the job waits for other jobs."""
-        return {"id": self.id, "state": self.state} | {k: v for k, v in asdict(self).items() if k != "needs" or v}
+        """The keys are id, state, job, runs, dead and history, and needs, steps and signals if the job has any."""
+        rare = {"needs", "steps", "signals"}
+        return {"id": self.id, "state": self.state} | {k: v for k, v in asdict(self).items() if k not in rare or v}

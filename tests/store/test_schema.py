@@ -5,9 +5,10 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from rota.sched.store import postgres
+from rota.sched.store import postgres, table_names
 from rota.sched.store.postgres.migrate import upgrade
 from rota.sched.store.postgres.reading.doctor import OWN_TABLES
+from rota.sched.store.sql.tables import metadata
 
 SCHEMA = Path(postgres.__file__).with_name("schema.sql").read_text()
 OURS = "(select oid from pg_class where relnamespace = 'rota'::regnamespace)"
@@ -59,3 +60,11 @@ def test_doctor_takes_none_of_rotas_tables_for_one_of_the_user(store_url):
         names = [name for (name,) in db.execute("select tablename from pg_tables where schemaname = 'rota'")]
     assert "job" in names
     assert [name for name in names if not re.fullmatch(OWN_TABLES, name)] == []
+
+
+def test_the_lists_of_tables_are_those_of_the_schemas(store_url):
+    with psycopg.connect(store_url) as db:
+        tables = "select relname from pg_class where relnamespace = 'rota'::regnamespace and relkind in ('r', 'p') and not relispartition"
+        assert {name for (name,) in db.execute(tables)} == set(table_names.POSTGRES)
+    kept = {"queue", "access", "member", "store", "migration", "number"}
+    assert {name.removeprefix("rota_") for name in metadata.tables} == {*table_names.SQL_CONTENT, *kept}

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from rota.sched.broker.work import Work
     from rota.sched.handlers.handler import Handler
     from rota.sched.model.attempts import Begun, EndKind
+    from rota.sched.model.steps import Step
     from rota.sched.store.transaction import Transaction
 
 T = TypeVar("T")
@@ -89,6 +90,8 @@ class Attempt:
     unsure: the answer to the commit of a checkpoint was lost. Only the next attempt can know where to continue.
     unknown_after: the run is dead if no worker has known its arguments for this many seconds.
     unreadable: why this worker cannot read the job's policy. It never runs the job with other rules.
+    acted: outside its steps, the handler has committed something that a resume would repeat.
+    asleep: the waits for which the handler was suspended.
     log: what its handler has logged. None until there is a line.
     provisional: returns the checkpoint that a block commits in place of the completion, because the run's host has work left after it.
     """
@@ -125,6 +128,11 @@ class Attempt:
     unreadable: str | None = None
     provisional: Callable[[], str] | None = None
     log: LogBuffer | ReadLog | None = None
+    acted: bool = False
+    asleep: tuple[Step, ...] = ()
+
+    step = None
+    """The name of the step, in the attempt that a step sees (`workers/running/steps.py`)."""
 
     def __post_init__(self) -> None:
         if self.run.policy is not None:
@@ -161,6 +169,12 @@ class Attempt:
             bool(self.handler.isolate) or self.handler.hosted or self.run.blocked or self.run.losses >= SUSPECT_LOSSES
         )
 
+    def _renew(self, at: float) -> None:
+        self.run = self.run._replace(attempt=1, failures=0, schedule_lag=0.0, queue_lag=self.began - at)
+
+    renewed = property(fset=_renew)
+    """Set this to the time at which a step was stored. The run's attempts and its `retry_for` count from there."""
+
     @property
     def in_loop(self) -> bool:
         """Whether the attempt needs no thread."""
@@ -175,7 +189,7 @@ class Attempt:
     def plain(self) -> bool:
         """Whether the attempt has nothing to store or report besides its end."""
         used = self.completed or self.unsure or self.block or self.superseded or self.dropped or self.result
-        return not used and self.pending is NOTHING and self.handler.limit is None
+        return not (used or self.asleep) and self.pending is NOTHING and self.handler.limit is None
 
     @property
     def inheritance(self) -> Inheritance | None:

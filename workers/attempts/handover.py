@@ -85,7 +85,7 @@ def hand_over(
 ) -> Work[dict[RunKey, Standing]]:
     """The statements before a commit. Returns the runs whose fence was not valid, of which nothing is stored.
 
-    Jobs come last, and only with a completion. So a job can pass its own key to its successor.
+    Jobs come last, and only with a completion or a step. So a job can pass its own key to its successor.
 
     The functions use the open transaction, and may return awaitables. `settle` completes runs or stores their checkpoints,
     `execute` gets the writes of each run, and `drive` runs statements of the store.
@@ -95,6 +95,6 @@ def hand_over(
         runs = [(end, NOTHING if end.key in refused else pending) for end, pending in runs]
     if any(writes := [pending.writes for _, pending in runs]):
         yield execute(writes)
-    if jobs := [job for end, pending in runs if end.kind == "succeeded" for job in pending.jobs]:
+    if jobs := [job for end, pending in runs if end.kind in {"succeeded", "step"} for job in pending.jobs]:
         yield drive(all_or_none(submit_jobs(store, jobs, own_transaction=False)))
     return refused

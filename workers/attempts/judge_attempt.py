@@ -44,7 +44,7 @@ _MESSAGE_LIMIT, _TRACEBACK_LIMIT = 2000, 4000
 """The longest message and the longest traceback of an error that the store keeps, in characters."""
 
 
-def judge(attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float = 0.0) -> End:
+def judge(attempt: Attempt, value: Any, error: BaseException | None, random: float, elapsed: float = 0.0) -> End:  # noqa: PLR0911 - one for each kind of end
     """Returns the end of an attempt whose handler has returned `value` or raised `error`. Pure.
 
     random: a random number from [0, 1), for the backoff.
@@ -54,6 +54,8 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     """
     if attempt.completed:
         return _after_commit(attempt, value, error)
+    if attempt.asleep:  # also if the handler has caught Suspend
+        return _sleep(attempt)
     if error is None and not (attempt.unsure or attempt.block):
         return success(attempt, value)
     if error is None:
@@ -70,10 +72,23 @@ def judge(attempt: Attempt, value: Any, error: BaseException | None, random: flo
     return _forgiven(attempt, error, _failure(attempt, error, random, elapsed), random)
 
 
+def _sleep(attempt: Attempt) -> End:
+    wait = attempt.asleep[0]
+    what = (
+        f"waits for signal {' or '.join(map(repr, wait.signals))}"
+        if wait.signals
+        else f"sleeps in step {wait.step_name!r}"
+    )
+    note = entry(attempt.run.attempt, "Sleep", f"its handler {what}"[:_MESSAGE_LIMIT])
+    return attempt.end(
+        "snooze", error=note, redispatch=True, sleeps=json.dumps([each.step_name for each in attempt.asleep])
+    )
+
+
 def unsure(attempt: Attempt) -> Unreachable:
     """The error for an attempt that goes on after the answer to the commit of a checkpoint was lost."""
     return Unreachable(
-        f"run {attempt.run.key} does not know whether its latest checkpoint was committed: let the error of that block leave the "
+        f"run {attempt.run.key} does not know whether its latest checkpoint or step was committed: let that error leave the "
         "handler, and the next attempt continues at the right place"
     )
 
@@ -90,7 +105,7 @@ def _without_key(attempt: Attempt, error: RetryAfter) -> UsageError:
 
 def has_failed(end: End, error: BaseException | None) -> bool:
     """Whether an attempt counts as a failure of its handler. An error does so even if it has cost the run no attempt."""
-    forgiven = end.kind == "snooze" and not isinstance(error, Snooze | UnknownArgument)
+    forgiven = end.kind == "snooze" and not (end.sleeps or isinstance(error, Snooze | UnknownArgument))
     return forgiven or end.kind == "retry" or end.dies
 
 

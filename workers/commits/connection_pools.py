@@ -50,6 +50,8 @@ class Pools:
         self._links_used = math.inf
         """The monotonic time at which the last request on a link ended. Infinite while no link needs closing."""
         self._pools: dict[sa.Engine | AsyncEngine, _Pool] = {}
+        self.step_commits: Any = None
+        """The `StepCommits` of this process, once a handler has steps."""
         self.line = Line()
         """The runs that wait for a connection that belongs to no engine."""
         self.client_line = Line()

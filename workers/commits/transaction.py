@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rota.sched.base.errors import Refused, Superseded, Unreachable, UsageError
+from rota.sched.handlers.exceptions import Suspend
 from rota.sched.store.transaction import run_awaited, run_now
 from rota.sched.store.user_writes import execute_in_order
 from rota.workers.attempts import results
@@ -57,6 +58,10 @@ class HandlerTransaction:
     def __init__(self, attempt: Attempt, pools: Pools, checkpoint: Any, *, raw: bool = False) -> None:
         self._attempt, self._pools, self._raw = attempt, pools, raw
         self._checkpoint = None if checkpoint is ... else results.committable(results.checkpoint(checkpoint))
+        if attempt.step is not None and self._checkpoint is not None:
+            raise UsageError(
+                f"a transaction in step {attempt.step!r} commits with the step's result: leave out checkpoint"
+            )
         self._async = self._takes_calls = False
         self._connection: Any = None
         self._lock = threading.RLock()
@@ -74,12 +79,30 @@ class HandlerTransaction:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         self._end_if_forked(error)
-        with self._lock:
-            run_now(self._close(error))
+        if not self._left_to_step(error):
+            self._close_now(error)
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         self._end_if_forked(error)
-        await run_awaited(self._close(error))
+        if not self._left_to_step(error):
+            await run_awaited(self._close(error))
+
+    def _close_now(self, error: BaseException | None) -> None:
+        with self._lock:
+            run_now(self._close(error))
+        if error is None:
+            self._committed()
+
+    def _committed(self) -> None:
+        """Follows the commit of `with`, once the attempt knows of it."""
+
+    def _left_to_step(self, error: BaseException | None) -> bool:
+        """In a step, the transaction stays open until the function has returned, because it commits with the result."""
+        if error is not None or self._attempt.step is None:
+            return False
+        close = (lambda error: run_awaited(self._close(error))) if self._async else self._close_now
+        self._attempt.close_block = close  # type: ignore[attr-defined]
+        return True
 
     def _end_if_forked(self, error: BaseException | None) -> None:
         """A fork that leaves the block would commit or roll back on the connection of its parent."""
@@ -191,7 +214,9 @@ class HandlerTransaction:
         yield self._prepare(to_end=True)
         self._takes_calls = False
         yield from self._write_pending()
-        if self._checkpoint is None and attempt.provisional is not None:
+        if attempt.step is not None:
+            settle = store.settle([end := attempt.step_end])  # type: ignore[attr-defined]
+        elif self._checkpoint is None and attempt.provisional is not None:
             end = attempt.end("succeeded")  # so its jobs are stored
             settle = store.commit_checkpoint(attempt.end("checkpoint", result=attempt.provisional(), waits=True))
         elif self._checkpoint is None:
@@ -199,7 +224,7 @@ class HandlerTransaction:
             settle = store.settle([end := end._replace(goes_on=True, waits=True)])
         else:
             self._warn_of_portion()
-            attempt.checkpoint = self._checkpoint
+            attempt.checkpoint, attempt.acted = self._checkpoint, True
             settle = store.commit_checkpoint(end := attempt.end("checkpoint", result=self._checkpoint, waits=True))
         runs = [(end, attempt.pending)]
         if (yield from hand_over(store, runs, lambda _: self.drive(settle), self._execute, self.drive)):
@@ -269,6 +294,12 @@ def refuse_if_over(attempt: Attempt, pools: Pools) -> None:
     """Raises an error if no call can commit with the run any more."""
     if pools.forked:
         raise Refused(f"a forked process cannot write for run {attempt.run.key}: pass the data to the handler")
+    if attempt.completed and attempt.step is not None:
+        raise Refused(
+            f"step {attempt.step!r} has ended, so this call cannot commit with it: let it wait for its threads and tasks"
+        )
+    if attempt.asleep and not attempt.over:
+        raise Suspend
     if attempt.completed:
         raise Refused(f"run {attempt.run.key} was already completed by an earlier transaction: {ONE_BLOCK}")
     if attempt.lost:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from rota.sched.base import tracing
 from rota.sched.handlers.context import CURRENT
-from rota.sched.handlers.exceptions import Cancel, Snooze
+from rota.sched.handlers.exceptions import Cancel, Snooze, Suspend
 from rota.sched.handlers.hooks import enter
 from rota.sched.model.inheritance import INHERITANCE
 from rota.workers.runtime import forks, lazy_results, sentry_scopes
@@ -160,4 +160,4 @@ def _keep_forks_in(depth: int, error: BaseException | None = None) -> None:
 
 def _span(ctx: Context, attempt: Attempt) -> AbstractContextManager[object]:
     names = {"rota.run": ctx.idempotency_key, "rota.attempt": ctx.attempt, "messaging.message.id": ctx.idempotency_key}
-    return tracing.span(ctx.handler, attempt.delivered.queue, attempt.policy.trace, names, (Snooze, Cancel))
+    return tracing.span(ctx.handler, attempt.delivered.queue, attempt.policy.trace, names, (Snooze, Cancel, Suspend))

@@ -27,6 +27,8 @@ from rota.workers.attempts.handover import MOST_WRITES
 from rota.workers.commits import writes
 from rota.workers.commits.transaction import TURN, HandlerTransaction, refuse_if_over, superseded
 from rota.workers.running import call_handler
+from rota.workers.running.steps import IN_STEP
+from rota.workers.running.steps import Steps as RunSteps
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
     from rota.sched.member.heartbeat import Trust
     from rota.sched.model.job import Call, JobRef, NewJob
     from rota.sched.model.needs import BatchMember
+    from rota.sched.model.policy import Duration
     from rota.sched.model.request import Options, Submittable
     from rota.sched.store.common.needs.waiters import Place
     from rota.sched.store.transaction import Steps, Transaction, Work
@@ -54,7 +57,7 @@ class RunContext:
 
     def __init__(self, attempt: Attempt, pools: Pools, trust: Trust) -> None:
         run, timeout = attempt.run, attempt.timeout
-        self._attempt = attempt
+        self._whole = attempt
         self._pools = pools
         self._trust = trust
         self.handler = attempt.handler.name
@@ -66,12 +69,26 @@ class RunContext:
         """The deadline on the monotonic clock. `cancelled` uses it, because the clock of `deadline` can jump."""
 
     @property
+    def _attempt(self) -> Attempt:
+        """The attempt, as the step sees it whose function is calling."""
+        own = IN_STEP.get()
+        return self._whole if own is None or own.whole is not self._whole else own
+
+    @property
+    def _steps(self) -> RunSteps:
+        with TURN:
+            return vars(self).get("_own_steps") or vars(self).setdefault(
+                "_own_steps", RunSteps(self._whole, self._pools)
+            )  # type: ignore[no-any-return]
+
+    @property
     def scheduled_for(self) -> datetime:
         return datetime.fromisoformat(self._attempt.run.key.scheduled_for)
 
     @property
     def idempotency_key(self) -> str:
-        return str(self._attempt.run.key)
+        attempt = self._attempt
+        return str(attempt.run.key) if attempt.step is None else f"{attempt.run.key}/{attempt.step}"
 
     @property
     def is_last_attempt(self) -> bool:
@@ -94,7 +111,7 @@ class RunContext:
 
     def call(self) -> Any:
         """Calls the handler inside the hooks of its app. Returns a coroutine if the handler is async."""
-        return call_handler.call(self, self._attempt)
+        return call_handler.call(self, self._whole)
 
     @property
     def cancelled(self) -> bool:
@@ -122,6 +139,38 @@ class RunContext:
         for job in jobs:
             check_once(job)
         self._record(writes.of_jobs([job._replace(joins=self.job_id) for job in jobs], shared.known))
+
+    def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        return run_now(self._steps.step(name, function, lambda: function(*args, **kwargs), awaited=False))
+
+    async def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        return await self._steps.astep(name, function, lambda: function(*args, **kwargs))
+
+    def sleep(self, name: str, duration: Duration) -> None:
+        run_now(self._steps.sleep(name, duration, awaited=False))
+
+    async def asleep(self, name: str, duration: Duration) -> None:
+        await run_awaited(self._steps.sleep(name, duration, awaited=True))
+
+    def wait_for(
+        self,
+        signal: str | Sequence[str],
+        *,
+        timeout: Duration | None = None,
+        default: Any = ...,
+        name: str | None = None,
+    ) -> Any:
+        return run_now(self._steps.wait_for(signal, timeout, default, name, awaited=False))
+
+    async def await_for(
+        self,
+        signal: str | Sequence[str],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109 - the store keeps it
+        default: Any = ...,
+        name: str | None = None,
+    ) -> Any:
+        return await run_awaited(self._steps.wait_for(signal, timeout, default, name, awaited=True))
 
     def members(self) -> Iterator[BatchMember]:
         after = None
@@ -202,7 +251,10 @@ class RunContext:
                 f"the job would be stored before the pending writes of run {self._attempt.run.key}: "
                 "use ctx.follow, which stores it together with them, or submit it first"
             )
+        if self._whole.asleep:
+            self._check_in_time()
         store = self._pools.store
+        self._whole.acted |= self._attempt.step is None
         for batch in in_batches(jobs) if block is None else filter(None, [jobs]):
             txn = all_or_none(submit_jobs(store, batch, own_transaction=own))
             if block is None:

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
 
 LENGTH = struct.Struct(">I")
 """The length of a JSON message in bytes, which precedes the message."""
-REPORTED = ("completed", "committing", "kept", "superseded", "progress")
+REPORTED = ("completed", "committing", "kept", "superseded", "progress", "renewed")
 """The fields of an attempt that are reported to the worker as soon as they change, because the process may die at any time."""
 
 

@@ -59,7 +59,7 @@ def explain(view: JobView, status: StatusView, target: str, schedule: Row | None
     schedule: the row of the job, if `view` has only one of its runs.
     """
     job = view.job
-    found = [reason for run in view.runs[:MOST] for reason in of_run(run, job, status)]
+    found = [reason for run in view.runs[:MOST] for reason in of_run(run, job, status, view.steps)]
     if len(view.runs) > MOST:
         more = count_text(len(view.runs) - MOST, "more run is", "more runs are")
         found.append(Reason("more_runs", f"{more} alive.", f"rota runs --job {short(view.id)}"))

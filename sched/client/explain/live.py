@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, assert_never
+from typing import TYPE_CHECKING, Literal, assert_never
 
 from rota.sched.base.durations import count_text, rough_text, seconds_between
 from rota.sched.base.ids import short
-from rota.sched.base.shell import word
+from rota.sched.base.shell import argument, word
 from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.client.explain.reasons import (
     Reason,
@@ -26,7 +26,7 @@ from rota.sched.model.policy import stored_field
 from rota.sched.model.states import SUSPECT_LOSSES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from rota.sched.model.states import State
     from rota.sched.store.status import StatusView
@@ -36,10 +36,12 @@ LATE_SECONDS = 30.0
 """A retry that is later than this gets an explanation."""
 
 
-def of_run(run: Row, job: Row | None, status: StatusView) -> list[Reason]:
-    """All reasons of a live run. `job` is the row of its schedule, if the caller explains that, too."""
-    state: State = run["state"]
+def of_run(run: Row, job: Row | None, status: StatusView, steps: Sequence[Row] = ()) -> list[Reason]:
+    """All reasons of a live run. `job` is the row of its schedule, if the caller explains that, too. `steps` are those of the job."""
+    state: State | Literal["sleeping"] = run["state"]
     match state:
+        case "sleeping":
+            found = [*_in_store(run, status, due=run["retry_at"] <= status.now), *_sleeping(run, status, steps)]
         case "held":
             found = [*_in_store(run, status, due=True), *_refused(run), *_held(run)]
         case "retrying":
@@ -141,6 +143,22 @@ def _more_room(run: Row, cause: Row) -> str:
 
 
 # Other runs.
+
+
+def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason]:
+    """One reason for each wait that has not ended."""
+    found = []
+    waits = [step for step in steps if step["scheduled_for"] == run["scheduled_for"] and not step["ended_at"]]
+    for wait in waits if run["retry_at"] > status.now else ():
+        until = f"until {time_text(wait['until'])}" if wait["until"] else "without a timeout"
+        if signals := wait["signals"]:
+            text = f"{run_text(run)} waits for signal {' or '.join(map(repr, signals))}, {until}."
+            found.append(Reason("waits_for_signal", text, f"rota signal {run_id(run)} {argument(signals[0])}"))
+        elif wait["until"] > status.now:
+            found.append(Reason("sleeping", f"{run_text(run)} sleeps in step {wait['step_name']!r}, {until}."))
+    if run["retry_at"] <= status.now:
+        return [Reason("woken", f"The wait of {run_text(run, 'the')} has ended, and a scheduler publishes it next.")]
+    return found or [Reason("sleeping", f"{run_text(run)} sleeps, or waits for a signal.", f"rota show {run_id(run)}")]
 
 
 def _retrying(run: Row, status: StatusView) -> list[Reason]:

@@ -26,6 +26,7 @@ from rota.sched.model.states import STATES
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.needs.graph import after_death, pass_on_end
 from rota.sched.store.common.on_conflict import Keys
+from rota.sched.store.common.steps import keeping_steps
 from rota.sched.store.views import Filter
 
 if TYPE_CHECKING:
@@ -144,6 +145,7 @@ def _take(
     misfits = (yield from _misfits(store, rows, how)) if how else {}
     replaced = (yield from store.replacements({row.job_id for row in rows})) if rows and not alive else {}
     _choose(rows, which, batch, misfits, replaced, alive=alive)
+    repeated = (yield from _steps_to_repeat(store, batch, how.from_step)) if how and how.from_step else {}
     ids = [] if alive else sorted({key.job_id for key in batch.runs})
     back = yield from _one_of_each_key(store, batch, (yield from store.lock_former_keys(ids)) if ids else {})
     if how and how.args:
@@ -151,6 +153,8 @@ def _take(
         stored = {name for row in rows if row[:2] in chosen for name in loads(row.args)}
         batch.dropped.update(dropped_args(stored, loads(how.args)))
     written = (yield from write(batch.runs)) if batch.runs else {}
+    for key in written.keys() & repeated.keys():
+        yield from keeping_steps(store).forget_steps_from(key, repeated[key])
     for key in written.keys() & back:
         yield from store.give_key_back(key.job_id)
     if written and store.keeps_needs:
@@ -164,6 +168,18 @@ def _take(
     if batch.rest is not None:
         batch.rest = replace(batch.rest, limit=which.limit - len(written))
     return batch, written
+
+
+def _steps_to_repeat(store: Burying, batch: DeadResult, name: str) -> Steps[dict[RunKey, int]]:
+    """The number of the step with this name in each run. Leaves the runs dead that lack it."""
+    numbers = {}
+    for key in batch.runs:
+        for step in (yield from keeping_steps(store).steps_of(key, name)):
+            numbers[key] = step.number
+    why = f"it has no stored step {name!r}: `rota show` lists its steps, and a redrive repeats a failed step anyway"
+    batch.left |= dict.fromkeys([key for key in batch.runs if key not in numbers], why)
+    batch.runs = list(numbers)
+    return numbers
 
 
 def _with_all_args(store: Burying, rows: Sequence[DeadRow]) -> Steps[list[DeadRow]]:

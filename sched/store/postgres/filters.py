@@ -42,6 +42,7 @@ def conditions(
         "cause": HAS_CAUSE,
         "error": mentions(errors),
         "backfilled": "(backfill is not null) = %(backfilled)s",
+        "awaits": "(job_id, scheduled_for) in (select job_id, scheduled_for from rota.step where ended_at is null and %(awaits)s = any(signals))",
         "since": f"{at} >= %(since)s",
         "until": f"{at} <= %(until)s",
     }

@@ -10,6 +10,7 @@ from rota.sched.model.attempts import KEPT, LOG, NO_RESULT, SPOILED, Death
 from rota.sched.model.job import FORMER_SECONDS, INHERITED, INHERITED_BY_HISTORY
 from rota.sched.model.policy import TIES
 from rota.sched.model.states import STATES, is_idle, is_pending, states_that
+from rota.sched.model.steps import SLEEPING
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -141,6 +142,9 @@ def state_that(belongs: Callable[[State], bool]) -> str:
 
 
 IDLE, PENDING = state_that(is_idle), state_that(is_pending)
+
+SHOWN_STATE = f"case when claimed_at = retry_at then '{SLEEPING}' else state end"
+"""SQL for the state of a live run in lists."""
 
 HELD = "timestamptz '9999-12-31 00:00+00'"
 """The `ready_at` of a held run, which waits until its limits have room."""
@@ -314,8 +318,9 @@ OF_HANDLER = """(%(handler)s::text is null or handler = %(handler)s or (
 """Selects jobs or runs by handler. A full name, APP.HANDLER, selects the handler in the queues that the app's workers serve."""
 
 ALIVE = f"""claimed_at >= (select coalesce(min(low), '-infinity') from rota.duty where name = 'recovery')
-    and ready_at is distinct from {HELD}"""
-"""Selects runs from the low watermark on, below which no run is alive (sched/store/postgres/upkeep/sweep.py). Leaves out held runs.
+    and claimed_at <= (select clock_timestamp()) and ready_at is distinct from {HELD}"""
+"""Selects runs from the low watermark on, below which no run is alive (sched/store/postgres/upkeep/sweep.py). Leaves out held runs,
+and those whose claim lies ahead: they sleep, or a redrive with a rate starts them later.
 
 A scan along the index run_claimed then skips the entries of ended runs, which an old snapshot keeps from being vacuumed.
 """

@@ -59,6 +59,7 @@ if TYPE_CHECKING:
         on_conflict,
         rates,
         redrive,
+        steps,
     )
     from rota.sched.store.postgres.reading import doctor, latest_rows, lists
     from rota.sched.store.postgres.upkeep import events, housekeeping, members, overdue, sweep
@@ -85,6 +86,7 @@ else:  # a submit needs none of these parts, so each loads on first use
     on_conflict = Part("rota.sched.store.postgres.jobs.on_conflict")
     rates = Part("rota.sched.store.postgres.jobs.rates")
     redrive = Part("rota.sched.store.postgres.jobs.redrive")
+    steps = Part("rota.sched.store.postgres.jobs.steps")
     doctor = Part("rota.sched.store.postgres.reading.doctor")
     latest_rows = Part("rota.sched.store.postgres.reading.latest_rows")
     lists = Part("rota.sched.store.postgres.reading.lists")
@@ -251,6 +253,14 @@ class PostgresStore(Base):
     next_events = staticmethod(events.next_events)
     events = staticmethod(events.events)
 
+    steps_of = staticmethod(steps.steps_of)
+    lock_attempt = staticmethod(steps.lock_attempt)
+    write_wait = staticmethod(steps.write_wait)
+    take_signal = staticmethod(steps.take_signal)
+    add_signal = staticmethod(steps.add_signal)
+    latest_steps = staticmethod(steps.latest_steps)
+    forget_steps_from = staticmethod(steps.forget_steps_from)
+
     keep_mailbox = staticmethod(mailboxes.keep_mailbox)
     drop_mailbox = staticmethod(mailboxes.drop_mailbox)
     post = staticmethod(mailboxes.post)
@@ -303,11 +313,11 @@ class PostgresStore(Base):
         return AsyncLink(self._hosts, purpose, seconds)
 
     def without_lock_waits(self, txn: Transaction[T]) -> Transaction[T]:
-        def steps() -> Steps[T]:
+        def own_steps() -> Steps[T]:
             yield Query("set local lock_timeout = '100ms'")
             return (yield from txn.steps())
 
-        return replace(txn, steps=steps, single=False)
+        return replace(txn, steps=own_steps, single=False)
 
     def end_watcher(self) -> EndWatcher:
         return EndWatcher(lambda: self.link("wait"))
@@ -352,7 +362,7 @@ class PostgresStore(Base):
 
         txn = self.change(target, change)
 
-        def steps() -> Steps[T]:
+        def own_steps() -> Steps[T]:
             if not isinstance(change, Update):
                 return (yield from txn.steps())
             if isinstance(queue := change.parts.get("queue"), str):
@@ -361,7 +371,7 @@ class PostgresStore(Base):
             yield from wake_at_commit(edited.job_id)
             return cast("T", edited)
 
-        return txn.with_steps(steps)
+        return txn.with_steps(own_steps)
 
     def _add_day(self, cause: BaseException | None, error: Exception) -> None:
         """Creates the day of history that a statement on a borrowed connection has missed. Raises `error` if it had another cause."""

@@ -20,6 +20,7 @@ from rota.sched.store.sql.by_primary_key import KEYS, Delete, in_portions
 from rota.sched.store.sql.held import hold_paused
 from rota.sched.store.sql.limits import limits_of
 from rota.sched.store.sql.on_conflict import without_stopped
+from rota.sched.store.sql.steps import fallen_asleep, keep_step
 from rota.sched.store.transaction import Query, Steps, transaction
 
 if TYPE_CHECKING:
@@ -148,12 +149,12 @@ def _settle(store: Base, ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
     now, before = (yield from store.now()), dict(runs)
     for end in ends:
         after = runs[end.key].settled(end, now) if end.key in runs else None
-        if after is not None:
-            runs[end.key] = after
+        if after is not None and (end.kind != "step" or (yield from keep_step(end, now))):
+            runs[end.key] = (yield from fallen_asleep(after, end, now)) if end.sleeps else after
         elif end.kind not in {"completed", "pardon"}:
             refused.append(end.key)
     runs |= yield from without_stopped(runs.values(), now)
-    yield from store.write(run for key, run in runs.items() if run is not before[key])
+    yield from store.write(run for key, run in runs.items() if run != before[key])
     standings = yield from _standings([*refused, *locked], runs | locked, now)
     return standings | {key: standings[key]._replace(locked=True) for key in locked}
 

@@ -11,7 +11,7 @@ from rota.sched.base.durations import count_text, shifted
 from rota.sched.base.errors import NotMigrated
 from rota.sched.model.job import KEY_RECHECK_SECONDS
 from rota.sched.store.common.needs.waiters import forget_edges, settle_all
-from rota.sched.store.sql import mailboxes
+from rota.sched.store.sql import mailboxes, steps
 from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.by_primary_key import Delete, portions
 from rota.sched.store.sql.clock_changes import follow_clock
@@ -46,8 +46,8 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
     while gone_now := await link.run(_forget(store, keep, before)):
         ended += gone_now
     await forget_edges(store, link)
-    with suppress(NotMigrated):  # members work without migration 0008
-        while await link.run(mailboxes.forget(store)):
+    with suppress(NotMigrated):  # members work without migrations 0008 and 0009
+        while await link.run(mailboxes.forget(store)) or await link.run(steps.forget(store, keep)):
             pass
     return [*lines, f"deleted {count_text(ended, 'ended run')}"] if ended else lines
 

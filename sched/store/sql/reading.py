@@ -18,6 +18,7 @@ from rota.sched.model.expect import Expected
 from rota.sched.model.filters import escaped
 from rota.sched.model.policy import from_columns
 from rota.sched.model.states import OUTCOMES, STATES
+from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check, read_only_check
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
@@ -108,8 +109,8 @@ def _listed(kind: RowKind, which: Filter) -> Steps[Page]:
         where.append(_ended(c) if kind == "history" else c.state.in_(_STATES[kind]))
     if which.state is not None:
         held = sa.or_(c.paused, c.queue.in_(paused)) if jobs else None
-        where.append(c.state == which.state if held is None else held if which.state == "paused" else ~held)
-    order = [c.next_run_at] if jobs else [at.desc(), c.scheduled_for.desc()]
+        where.append(t.shown_state(c) == which.state if held is None else held if which.state == "paused" else ~held)
+    order = [c.next_run_at] if jobs else [*[t.asleep(c)] * (kind == "run"), at.desc(), c.scheduled_for.desc()]
     if which.error is not None and which.error.isascii() and kind != "dead":  # all databases agree about this case
         text = sa.func.lower(
             sa.func.coalesce(c.reason, "") + " " + sa.func.coalesce(c.backfill, "") + sa.func.coalesce(c.errors, "")
@@ -209,9 +210,12 @@ def status(store: Base) -> Steps[StatusView]:
     schedulers = [each for each in members if each["kind"] == "scheduler" and each["state"] == "live"]
     for each in members:  # every scheduler claims jobs of all partitions
         each["partitions"] = PARTITIONS if each in schedulers else 0
-    states = sa.select(r.state, sa.func.count(), sa.func.min(r.begun_at)).where(r.ended_at.is_(None)).group_by(r.state)
+    live = sa.select(t.shown_state(r).label("state"), r.begun_at).where(r.ended_at.is_(None)).subquery().c
+    states = sa.select(live.state, sa.func.count(), sa.func.min(live.begun_at)).group_by(live.state)
     runs = {state: (count, oldest) for state, count, oldest in (yield Query(states))}
-    waiting = sa.select(r.queue).where(r.ended_at.is_(None), r.state.in_(("waiting", "retrying"))).distinct()
+    waiting = (
+        sa.select(r.queue).where(r.ended_at.is_(None), ~t.asleep(r), r.state.in_(("waiting", "retrying"))).distinct()
+    )
     due = sa.case((sa.and_(~j.paused, j.next_run_at <= now), 1), else_=0)
     counted = sa.select(j.queue, sa.func.count(), sa.func.sum(sa.case((j.paused, 1), else_=0)), sa.func.sum(due))
     jobs = {row[0]: [int(n) for n in row[1:]] for row in (yield Query(counted.group_by(j.queue)))}
@@ -232,7 +236,7 @@ def status(store: Base) -> Steps[StatusView]:
         members=members,
         partitions={"owned": PARTITIONS * bool(schedulers), "unowned": PARTITIONS * (not schedulers)},
         jobs={"scheduled": totals[0], "paused": totals[1], "due": totals[2], "estimated": False},
-        runs={state: runs.get(state, (0, None))[0] for state in STATES},
+        runs={state: runs.get(state, (0, None))[0] for state in (*STATES, *runs)},
         dead=sum(count for count, _ in dead.values()),
         queues=queues,
         due_s={queue: seconds for queue, seconds in due_s.items() if queue in going},
@@ -313,6 +317,8 @@ def _mapping(row: Any) -> Row:
 def _shown(kind: RowKind, row: Any, *, queue_paused: bool = False, overdue: Mapping[str, Row] | None = None) -> Row:
     """A row with the columns of its kind, ready for JSON. `overdue` has the overdue jobs by id."""
     stored: Row = _mapping(row) | {"policy": from_columns(row)}
+    if stored.get("state") == "retrying" and stored["retry_at"] == stored["claimed_at"]:
+        stored["state"] = SLEEPING
     more: Row = {
         "queue_paused": queue_paused,
         "overdue": (overdue or {}).get(stored.get("id", "")),

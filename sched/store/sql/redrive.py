@@ -23,6 +23,7 @@ from rota.sched.store.sql import tables as t
 from rota.sched.store.sql.access import all_rights
 from rota.sched.store.sql.handlers import served
 from rota.sched.store.sql.large_args import args_of, brief, check_packet
+from rota.sched.store.sql.steps import awaiting
 from rota.sched.store.sql.submit import job_row
 from rota.sched.store.transaction import Query, Steps, transaction
 
@@ -129,6 +130,7 @@ def chosen(columns: Any, at: Any, which: Selection) -> Steps[list[Any]]:
     where += [columns.tenant == which.tenant] if which.tenant is not None else []
     if which.backfilled is not None:
         where.append(columns.backfill.is_not(None) if which.backfilled else columns.backfill.is_(None))
+    where += [awaiting(columns, which.awaits)] if which.awaits is not None else []
     if which.job is not None:
         where.append(columns["job_id" if "job_id" in columns else "id"] == which.job)
     for key, value in (which.args or {}).items():

@@ -37,6 +37,7 @@ from rota.sched.store.sql import (
     overdue,
     reading,
     redrive,
+    steps,
     submit,
     sweep,
 )
@@ -231,6 +232,14 @@ class SqlStore(Base):
 
     next_events = staticmethod(events.next_events)
     events = events.events
+
+    steps_of = staticmethod(steps.steps_of)
+    lock_attempt = steps.lock_attempt
+    write_wait = staticmethod(steps.write_wait)
+    take_signal = staticmethod(steps.take_signal)
+    add_signal = steps.add_signal
+    latest_steps = staticmethod(steps.latest_steps)
+    forget_steps_from = staticmethod(steps.forget_steps_from)
 
     keep_mailbox = mailboxes.keep_mailbox
     drop_mailbox = staticmethod(mailboxes.drop_mailbox)

@@ -49,7 +49,7 @@ def sweep(store: Base, lease: float, empty: Sequence[str], after: float) -> Step
 def _recover(store: Base, dead: list[int], now: str, empty: Sequence[str], after: float) -> Steps[Swept]:
     """Moves the runs that need help."""
     m, counts, moved, deaths = t.member.c, Counter[str](), [], []
-    runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None), whole=False)
+    runs = yield from store.lock_free_runs(t.run.c.ended_at.is_(None), ~t.asleep(t.run.c), whole=False)
     rows = yield Query(sa.select(m.id, m.state, m.watermark))  # after the locks, so that no run has a newer worker
     members = {member: (state == "live", watermark) for member, state, watermark in rows}
     newest: defaultdict[str, str] = defaultdict(str)

@@ -16,6 +16,7 @@ import sqlalchemy as sa
 from rota.sched.model.job import INHERITED
 from rota.sched.model.limits import GATES_LIMIT
 from rota.sched.model.run import Run
+from rota.sched.model.steps import SLEEPING
 from sqlalchemy.dialects.mysql import LONGTEXT
 
 if TYPE_CHECKING:
@@ -40,13 +41,16 @@ _TYPES = {
     **dict.fromkeys(("job_id", "id", "waiter", "member", "replacement", "after_job", "predecessor"), sa.String(36)),
     **dict.fromkeys(("name", "app", "queue", "tenant"), sa.String(110)),
     **dict.fromkeys(("state", "outcome", "needs"), sa.String(20)),
+    **dict.fromkeys(("step_name", "signal_name", "signal_key", "taken_by"), sa.String(200)),
     "version_num": sa.String(32),
     "limits": sa.String(GATES_LIMIT),
     **dict.fromkeys(("handler", "username", "reported_handler"), sa.String(255)),
     **dict.fromkeys(
         ("args", "policy", "schedule", "errors", "lineage", "result", "checkpoint", "stats", "changes", "rules"), _JSON
     ),
-    **dict.fromkeys(("options", "args_schema", "declarations", "trends", "memories", "value", "body"), _JSON),
+    **dict.fromkeys(
+        ("options", "args_schema", "declarations", "trends", "memories", "value", "body", "signals"), _JSON
+    ),
     **dict.fromkeys(("dispatch", "scheduler", "fence", "owner", "watermark", "last"), sa.BigInteger()),
     "number": sa.BigInteger(),
     **dict.fromkeys(
@@ -213,6 +217,22 @@ mailbox_letter = _table(
 run_start = _table("run_start", "job_id scheduled_for", "attempt")
 """The latest attempt of a run whose code has started."""
 
+step = _table(
+    "step",
+    "job_id scheduled_for step_name",
+    "number begun_at checked_at",
+    "ended_at result until signals signal_name",
+    sa.Index("rota_step_checked", "checked_at"),
+)
+signal = _table(
+    "signal",
+    "job_id signal_key",
+    "signal_name value sent_at sent_by checked_at",
+    "scheduled_for taken_by",
+    sa.Index("rota_signal_checked", "checked_at"),
+)
+"""`sched/store/postgres/schema.sql` explains these two."""
+
 queue = _table("queue", "name", "paused cap", "paused_by paused_reason paused_at")
 handler = _table("handler", "name app", "queue args_schema options seen_at", "declarations")
 served = _table("served", "queue app", "seen_at")
@@ -249,3 +269,13 @@ number = _table("number", "name", "last")
 RUN = [run.c[name] for name in Run._fields]
 """The columns of a `Run`, in order."""
 BACKFILLED = run.c.backfill.is_not(None)
+
+
+def asleep(columns: Any) -> sa.ColumnElement[bool]:
+    """The condition for `Run.asleep`."""
+    return sa.and_(columns.state == "retrying", columns.retry_at == columns.claimed_at)
+
+
+def shown_state(columns: Any) -> sa.ColumnElement[str]:
+    """The state of a run in lists."""
+    return sa.case((asleep(columns), SLEEPING), else_=columns.state)

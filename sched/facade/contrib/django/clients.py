@@ -38,8 +38,8 @@ def _joining(request: Callable[..., Any]) -> Any:
 
 
 class _JoiningClient(Client):
-    submit, submit_many, update, cancel = (
-        _joining(getattr(Client, name)) for name in ("submit", "submit_many", "update", "cancel")
+    submit, submit_many, update, cancel, signal = (
+        _joining(getattr(Client, name)) for name in ("submit", "submit_many", "update", "cancel", "signal")
     )
 
 

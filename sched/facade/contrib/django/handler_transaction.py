@@ -115,7 +115,6 @@ class Atomic:
             block = (SandboxTransaction if in_sandbox(ctx) else DjangoTransaction)(ctx, self._using, self._checkpoint)
             with block:
                 yield
-            block.call_back()
         elif self.in_worker:
             raise Refused("atomic() knows no run in this thread: pass the handler's context, as in atomic(ctx)")
         else:
@@ -158,7 +157,7 @@ class DjangoTransaction(HandlerTransaction):
         self.database = connections[alias]
         self._callbacks: list[Any] = []
 
-    def call_back(self) -> None:
+    def _committed(self) -> None:
         """Calls the functions of `on_commit`. Django would do that before the attempt knows of the commit."""
         if self._callbacks:
             self.database.run_on_commit = self._callbacks

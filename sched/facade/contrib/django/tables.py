@@ -15,17 +15,10 @@ from django.core.management.commands.migrate import Command
 from django.db import connections, router
 from rota.contrib.django import config
 from rota.sched.base.errors import RotaError, UsageError
-from rota.sched.store import open_store
+from rota.sched.store import open_store, table_names
 from rota.sched.store.common.forbid_commit import causes
 
-_IN_BOTH = (
-    "need job run key expected event handler served run_checkpoint former_name applied_schedule replaced_job key_runner former_key latest_start regating"
-    " mailbox_lease mailbox_binding mailbox_letter run_start"
-)
-_OF_TESTS = {
-    "postgresql": ("rota.", f"{_IN_BOTH} dead history limits run_progress cancelled_run paused_run"),
-    "sqlite": ("rota_", f"{_IN_BOTH} limit"),
-}
+_OF_TESTS = {"postgresql": ("rota.", table_names.POSTGRES_CONTENT), "sqlite": ("rota_", table_names.SQL_CONTENT)}
 """The prefix and the names of the tables that a test can fill."""
 _NO_PRIVILEGE = "42501"
 
@@ -99,7 +92,7 @@ def extend_flush(*, connection: Any, **_: Any) -> None:
     def flush_both(statements: list[str]) -> None:
         if _has_tables(alias):
             prefix, names = _OF_TESTS[connection.vendor]
-            statements = [*statements, *(f"delete from {prefix}{name}" for name in names.split())]  # noqa: S608 - constants
+            statements = [*statements, *(f"delete from {prefix}{name}" for name in names)]  # noqa: S608 - constants
             statements.append(f"update {prefix}queue set paused = false")  # noqa: S608 - as above
         flush(statements)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
+from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
@@ -50,12 +51,14 @@ from rota.sched.store.postgres.fragments import (
 from rota.sched.store.postgres.jobs.held import IS_NOTED, IS_PAUSED, hold_paused
 from rota.sched.store.postgres.jobs.on_conflict import IS_STOPPED, drop_stopped
 from rota.sched.store.postgres.jobs.rates import count_starts
-from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.postgres.jobs.steps import KEEP_STEP, fall_asleep
+from rota.sched.store.transaction import Query, Steps, Transaction, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
 
+_SLEEPS = attrgetter("sleeps")
 _KEY = f"r.job_id::text, {tick('r.scheduled_for')}"
 _REFS = "unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(dispatches)s::bigint[])"
 
@@ -240,7 +243,7 @@ select n, null from valid
 HOLDS = "select 1 from rota.run where job_id = %s and scheduled_for = %s and fence = %s and state = 'running'"
 
 FINISH, RETURN, KEEP = (statement(f"{FREE} and ") for statement in (_finish, _return, _keep))
-_WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep(""), REPORT: REPORT}
+_WAITING = {FINISH: _finish(""), RETURN: _return(""), KEEP: _keep(""), REPORT: REPORT, KEEP_STEP: KEEP_STEP}
 """The same statements for ends that wait for a lock. A parameter would cost each `ctx.transaction()` the planning of `FREE`."""
 
 COMPLETE = f"""
@@ -303,6 +306,7 @@ _STATEMENTS = {
     **dict.fromkeys(("succeeded", "dead", "cancelled"), FINISH),
     **dict.fromkeys(("retry", "snooze", "release"), RETURN),
     "checkpoint": KEEP,
+    "step": KEEP_STEP,
     "progress": REPORT,
     "pardon": PARDON,
 }
@@ -362,8 +366,13 @@ def _without(refs: Iterable[tuple[RunKey, int]], keys: Collection[RunKey]) -> li
     return [ref for ref in refs if ref[0] not in keys]
 
 
-@transaction(pinned=True, generic=True, single=True)
-def settle(ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
+def settle(ends: Sequence[End]) -> Transaction[dict[RunKey, Standing]]:
+    """A run that falls asleep needs two statements under one lock."""
+    single = not any(map(_SLEEPS, ends))
+    return Transaction("settle", partial(_settle_any, ends), pinned=True, generic=True, single=single)
+
+
+def _settle_any(ends: Sequence[End]) -> Steps[dict[RunKey, Standing]]:
     if len(ends) == 1 and (end := ends[0]).waits and end.kind == "succeeded" and end.error is None:
         rows = yield Query(COMPLETE, (*end.key, end.fence, end.reason, end.result, end.goes_on))
         yield from _notify(rows)
@@ -432,7 +441,7 @@ def _could_begin(run: Standing, dispatch: int) -> bool:
 
 def _could_end(run: Standing, end: End) -> bool:
     stopped = run.cancel_requested and _STATEMENTS.get(end.kind) is RETURN
-    return run.state == "running" and run.fence == end.fence and not stopped
+    return run.state == "running" and run.fence == end.fence and not stopped and end.kind != "step"
 
 
 def _is_unknown(run: Standing, handlers: Collection[str]) -> bool:
@@ -463,6 +472,8 @@ def _settle(ends: Iterable[End]) -> Steps[dict[RunKey, Standing]]:
             stored = {batch[n - 1].key for n, _ in rows}
             missing |= {end.key: end for end in batch if end.key not in stored}
         if statement is RETURN:
+            if sleepers := [batch[n - 1] for n, _ in rows if batch[n - 1].sleeps]:
+                yield from fall_asleep(sleepers)
             yield from drop_stopped([batch[n - 1].key.job_id for n, _ in rows])
         yield from _notify(rows)
     refused = (yield from _standings(sorted(missing)))[0] if missing else {}
@@ -506,7 +517,8 @@ def _refs(refs: Sequence[tuple[RunKey, int]]) -> dict[str, Any]:
 
 
 def _ends(ends: Sequence[End]) -> dict[str, Any]:
-    keys, fences, kinds, reasons, results, errors, seconds, redispatch, *_, going = zip(*ends, strict=True)
+    keys, fences, kinds, reasons, results, errors, seconds, redispatch, *_, going, numbers, _ = zip(*ends, strict=True)
+    timed = _STATEMENTS.get(kinds[0]) in (RETURN, KEEP_STEP)
     return {
         **_keys(keys),
         "fences": array(fences),
@@ -515,4 +527,4 @@ def _ends(ends: Sequence[End]) -> dict[str, Any]:
         "results": sparse(results),
         "errors": sparse(errors),
         "going": array(going) if any(going) else None,
-    } | ({"seconds": array(seconds), "redispatch": array(redispatch)} if _STATEMENTS.get(kinds[0]) is RETURN else {})
+    } | ({"seconds": array(seconds), "redispatch": array(redispatch), "numbers": array(numbers)} if timed else {})

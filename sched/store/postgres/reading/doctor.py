@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rota.sched.base.durations import count_text, duration_text, size_text
 from rota.sched.base.version import __version__
+from rota.sched.store import table_names
 from rota.sched.store.common.doctor import NUMBER_MARGIN, clash_checks, event_check, number_check
 from rota.sched.store.postgres.fragments import tick
 from rota.sched.store.postgres.reading.lists import past_days
@@ -117,11 +118,7 @@ order by 1
 """
 
 
-OWN_TABLES = (
-    r"job|run|history(_\d{8}|_rest)?|dead|key|queue|limits|access|expected|handler|served|member|duty|store|migration|event|need"
-    "|run_checkpoint|run_progress|former_name|applied_schedule|replaced_job|cancelled_run|paused_run|key_runner|former_key|latest_start|regating"
-    "|broker_in_use|broker_message|broker_queue|broker_consumer|mailbox_lease|mailbox_binding|mailbox_letter|run_start|notice"
-)
+OWN_TABLES = "|".join([*table_names.POSTGRES, r"history_(\d{8}|rest)"])
 """A pattern for the names of Rota's own tables."""
 
 # This session, or else a role named rota that nobody has given a path of its own.

@@ -57,7 +57,8 @@ def latest(kind: RowKind, which: Filter) -> str:
         return f"({' union all '.join(branches)}) job"
     if kind == "run":
         held = f"(select * from rota.run where ready_at = {HELD} limit {RECENT})"
-        return f"({rows('run', 'claimed_at', where=f'ready_at is distinct from {HELD}')} union all {held}) run"
+        others = (f"ready_at is distinct from {HELD} and claimed_at {side} now()" for side in ("<=", ">"))
+        return f"({' union all '.join([*(rows('run', 'claimed_at', where=each) for each in others), held])}) run"
     share = f"greatest(100, {RECENT} / (select count(*) from {_QUEUES} n))"
     of_queue = rows("dead", "died_at", where="queue = q.name", most=share)
     return f"(select d.* from {_QUEUES} q cross join lateral {of_queue} d) dead"

@@ -11,6 +11,7 @@ from rota.sched.base.errors import NotFound
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.attempts import NO_RESULT
 from rota.sched.model.states import STATES
+from rota.sched.model.steps import SLEEPING
 from rota.sched.store.common.find_job import find_job
 from rota.sched.store.common.limits import limits_in_use
 from rota.sched.store.postgres.create_history_days import ATTACHED, DAY, TABLES
@@ -20,6 +21,7 @@ from rota.sched.store.postgres.fragments import (
     CANCELLED_FOR,
     HELD,
     RESULT_MAY_COME,
+    SHOWN_STATE,
     array,
     brief,
     quoted,
@@ -83,7 +85,11 @@ LISTS = {
     "job": _JOBS,
     "schedule": _JOBS._replace(table="(select * from rota.job where schedule is not null) job"),
     "run": _List(
-        "rota.run", at="claimed_at", order="claimed_at desc, scheduled_for desc", state="state", errors=ERROR_TEXTS
+        "rota.run",
+        at="claimed_at",
+        order="claimed_at > now(), claimed_at desc, scheduled_for desc",
+        state=SHOWN_STATE,
+        errors=ERROR_TEXTS,
     ),
     "dead": _List("rota.dead", at="died_at", order="died_at desc"),
     "history": _List(
@@ -97,6 +103,7 @@ LISTS = {
 
 _EXPRESSIONS = {
     "id": "id::text",
+    "state": SHOWN_STATE,
     "job_id": "job_id::text",
     "scheduled_for": tick("scheduled_for"),
     "unknown_since": tick("unknown_since"),
@@ -150,7 +157,11 @@ STATUS_DUE = f"select count(*)::int from (select from {_jobs(f'{_DUE} limit %(ea
 STATUS_SCHEDULED = f"select count(*)::int from (select from {_jobs('limit %(each)s')} limit %(each)s) x"
 STATUS_RUNS = f"""
 select state, sum(n)::int, round(extract(epoch from clock_timestamp() - min(begun_at))::numeric, 3)::float8, jsonb_agg(queue)
-from (select state, queue, count(*) as n, min(begun_at) as begun_at from rota.run where {ALIVE} group by state, queue) x
+from (select state, queue, count(*) as n, min(begun_at) as begun_at from (
+  select state, queue, begun_at from rota.run where {ALIVE}
+  union all (select {SHOWN_STATE}, queue, begun_at from rota.run
+    where claimed_at > (select clock_timestamp()) and ready_at is distinct from {HELD} order by claimed_at limit {COUNTED + 1})
+  ) r group by state, queue) x
 group by state
 """
 
@@ -249,7 +260,7 @@ def status(store: Base) -> Steps[StatusView]:
         members=members,
         partitions={"owned": len(owners), "unowned": PARTITIONS - len(owners)},
         jobs={**jobs, "estimated": bool(estimated)},
-        runs={state: runs.get(state, (0, None))[0] for state in STATES},
+        runs={state: runs.get(state, (0, None))[0] for state in (*STATES, *runs)},
         dead=dead.n,
         queues=queues,
         due_s=due_s,
@@ -266,7 +277,7 @@ def status(store: Base) -> Steps[StatusView]:
         keep=keep,
         broker=broker,
         clashes=clashes,
-        waiting={queue for state, _, _, names in alive if state != "running" for queue in names},
+        waiting={queue for state, _, _, names in alive if state not in {"running", SLEEPING} for queue in names},
         limits=(yield from limits_in_use(store)),
     )
 

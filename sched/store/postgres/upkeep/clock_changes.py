@@ -67,11 +67,12 @@ update rota.job set paused = true, paused_reason = coalesce(paused_reason, %(rea
 """
 
 # Retries keep their backoff, counted from now. The message may be deferred until the wrong time, so the run gets a new one.
+# A sleep keeps its end.
 RUNS = f"""
 with x as materialized (
   select job_id as id, scheduled_for as tick, clock_timestamp() as now,
     greatest(begun_at, (jsonb_path_query_array(errors, '$[*] ? (!(@.type == "MessageLost")).at') ->> -1)::timestamptz) as failed
-  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp()
+  from rota.run where greatest(claimed_at, dispatched_at, ready_at, retry_at) > clock_timestamp() and claimed_at is distinct from retry_at
   order by 1, 2 for update skip locked
 ),
 y as materialized (

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rota.sched.base.ids import PARTITIONS
 from rota.sched.model.run import STEP_SECONDS
 from rota.sched.store.common.overdue import find_overdue
-from rota.sched.store.postgres.jobs import mailboxes, rates
+from rota.sched.store.postgres.jobs import mailboxes, rates, steps
 from rota.sched.store.postgres.upkeep.clock_changes import OLD_RULES, apply_zone_rules, follow_clock
 from rota.sched.store.postgres.upkeep.drop_old_history import drop_history
 from rota.sched.store.postgres.upkeep.events import drop_excess
@@ -103,7 +103,7 @@ async def keep_house(store: Base, link: AsyncLink, keep: float, drop: DropQueues
         lines += await drop_queues(link, drop)
         lines += await drop_history(store, link, keep)
         lines += await link.run(drop_excess())
-        while await link.run(mailboxes.forget()):
+        while await link.run(mailboxes.forget()) or await link.run(steps.forget(keep)):
             pass
     return lines
 

@@ -1,0 +1,105 @@
+"""Decides the waits of runs, and sends signals (`sched/model/steps.py`). Every store uses this, and provides the statements.
+
+A signal, a wait and a run that falls asleep all lock the row of the run. So the run either sees the signal, or the signal wakes it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Protocol
+
+from rota.sched.base.durations import shifted
+from rota.sched.base.errors import UsageError
+from rota.sched.base.storable import loads
+from rota.sched.model.steps import FOREVER, Step, signalled
+from rota.sched.store.common.find_job import Finding, find_job
+from rota.sched.store.optional import KeptSteps, lacks
+from rota.sched.store.transaction import Transaction, transaction
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.access import Sender
+    from rota.sched.model.steps import NewSignal, Signalled, Verdict, Wait
+    from rota.sched.store.transaction import Steps
+    from rota.sched.store.views import Row
+
+
+class Stepping(Finding, KeptSteps, Protocol):
+    """The statements that a store provides for steps and signals."""
+
+    def lock_attempt(self, key: RunKey, fence: int) -> Steps[str | None]:
+        """Locks a run, and returns the store's time. None if the run is not running under this fence."""
+
+    def write_wait(self, key: RunKey, step: Step) -> Steps[None]:
+        """Stores a wait, in place of the one with its name."""
+
+    def take_signal(self, key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
+        """Marks the oldest signal for a wait as taken, of those sent before its end. Returns its name and its value."""
+
+    def add_signal(self, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
+        """Stores a signal, and wakes its run by the commit."""
+
+    def latest_steps(self, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
+        """The latest SHOWN steps of these runs and signals of their job, the oldest first. Large JSON is None, and `bytes` has its size."""
+
+    def forget_steps_from(self, key: RunKey, number: int) -> Steps[None]:
+        """Deletes the step with this number, and the later ones."""
+
+
+def keeping_steps(store: Any) -> Stepping:
+    """Returns the store. Raises UsageError if it cannot keep steps and signals."""
+    if lacks(store, KeptSteps):
+        raise UsageError("this store cannot keep steps and signals: use a store of Rota")
+    return store  # type: ignore[no-any-return]
+
+
+@transaction(reads=True, pinned=True, single=True, again=True)
+def stored_steps(store: Stepping, key: RunKey) -> Steps[list[Step]]:
+    return (yield from store.steps_of(key))
+
+
+@transaction(pinned=True)
+def decide(store: Stepping, key: RunKey, fence: int, wait: Wait) -> Steps[Step | None]:
+    """Begins a wait, or ends it if a signal has come or its time is over. None if the run was taken from the attempt.
+
+    The end of a wait is stored once. Its signals follow the code, which a deploy may have changed.
+    """
+    if (now := (yield from store.lock_attempt(key, fence))) is None:
+        return None
+    until = FOREVER if wait.seconds is None else shifted(now, wait.seconds)
+    stored = next(iter((yield from store.steps_of(key, wait.name))), None)
+    if stored and stored.ended_at:
+        return stored
+    step = (stored or Step(wait.name, wait.number, now, None, until=until))._replace(signals=wait.signals)
+    if wait.signals and (signal := (yield from store.take_signal(key, step))):
+        step = step._replace(ended_at=now, signal_name=signal[0], result=signal[1])
+    elif str(step.until) <= now:
+        step = step._replace(ended_at=now)
+    if step != stored:
+        yield from store.write_wait(key, step)
+    return step
+
+
+def send_signal(
+    store: Stepping, target: str, tick: str | None, signal: NewSignal, sender: Sender | None = None
+) -> Transaction[Signalled]:
+    """Raises NotFound, Refused or Conflict unless the job gets the signal."""
+
+    def steps() -> Steps[Signalled]:
+        job_id = yield from find_job(store, target, sender)
+        return signalled((yield from store.add_signal(job_id, tick, signal)), job_id, tick, signal)
+
+    return Transaction("signal", steps, pinned=True)
+
+
+@transaction(reads=True)
+def shown(store: Stepping, job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
+    """The steps and the signals for a job's view."""
+    steps, signals = yield from store.latest_steps(job_id, ticks)
+    for rows, name in ((steps, "result"), (signals, "value")):
+        for row in rows:
+            row[name] = row[name] and loads(row[name])
+    for row in steps:
+        row["until"] = None if row["until"] == FOREVER else row["until"]
+    return steps, signals

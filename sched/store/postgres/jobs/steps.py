@@ -1,0 +1,173 @@
+"""Statements for steps and signals (`sched/store/common/steps.py`). The trigger `wake_for_signal` wakes a run at the commit of a signal."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from psycopg.types.json import Jsonb
+from rota.sched.model.limits import JOB
+from rota.sched.model.steps import SHOWN, SHOWN_BYTES, Step
+from rota.sched.store.postgres.fragments import DURABLE, SAME_RUN, WAKE_CHANNEL, sleeps_past, tick
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End
+    from rota.sched.model.steps import NewSignal, Verdict
+    from rota.sched.store.views import Row
+
+AT_ONCE = 5000
+_OF_RUN = "job_id = %(id)s and scheduled_for = %(tick)s"
+_TIMES = {name: tick(name) for name in ("scheduled_for", "begun_at", "ended_at", "until", "sent_at")}
+
+# A step that is already stored returns no row, so a group whose answer was lost repeats no write. Most steps leave the run's row as it is.
+KEEP_STEP = f"""
+with mine as materialized (
+  select x.* from unnest(%(ids)s::uuid[], %(ticks)s::timestamptz[], %(fences)s::bigint[], %(reasons)s::text[], %(results)s::text[],
+    %(numbers)s::int[], %(seconds)s::float8[], %(redispatch)s::boolean[])
+    with ordinality x(id, tick, xfence, name, result, number, seconds, renews, n)
+  join rota.run r on {SAME_RUN} and r.fence = x.xfence and r.state = 'running' order by x.n for no key update of r
+),
+kept as (
+  insert into rota.step (job_id, scheduled_for, step_name, number, begun_at, ended_at, result)
+  select id, tick, name, number, clock_timestamp() - make_interval(secs => seconds), clock_timestamp(), result from mine
+  on conflict do nothing returning job_id, scheduled_for
+),
+renewed as (
+  update rota.run r set attempt = 1, losses = 0, expires_at = null, due_at = case when x.renews then clock_timestamp() else r.due_at end
+  from mine x where {SAME_RUN} and (r.attempt <> 1 or r.losses > 0 or r.expires_at is not null or x.renews)
+)
+select n, null from mine join kept on (job_id, scheduled_for) = (id, tick) where {DURABLE}
+"""
+
+_OPEN_SIGNAL = "g.job_id = {0} and g.taken_by is null and coalesce(g.scheduled_for = {1}, true)"
+# This follows the statement that has locked the runs, so it sees each signal that has not woken them. A run keeps only the gate of its job.
+FALL_ASLEEP = f"""
+with x as materialized (
+  select y.id, y.tick, greatest(clock_timestamp(), (
+    select min(case when exists (
+      select from rota.signal g where {_OPEN_SIGNAL.format("y.id", "y.tick")} and g.signal_name = any(s.signals)
+    ) then '-infinity' else s.until end)
+    from rota.step s where s.job_id = y.id and s.scheduled_for = y.tick and s.ended_at is null and y.waits ? s.step_name)) as at
+  from unnest(%s::uuid[], %s::timestamptz[], %s::jsonb[]) y(id, tick, waits)
+),
+asleep as (
+  update rota.run r set retry_at = x.at, ready_at = x.at, claimed_at = x.at, due_at = x.at, expires_at = null, attempt = 0, losses = 0,
+    limits = case when strpos(r.limits, '["{JOB}') > 0 then r.limits end
+  from x where {SAME_RUN} and r.state = 'retrying' returning x.at
+)
+select pg_notify('{WAKE_CHANNEL}', '') from (select min(at) as at from asleep) w where {sleeps_past("w.at")}
+"""
+
+STEPS = f"select {', '.join(_TIMES.get(name, name) for name in Step._fields)} from rota.step where {_OF_RUN}"
+LOCK_ATTEMPT = f"""
+select {tick("clock_timestamp()")} from (
+  select from rota.run where {_OF_RUN} and fence = %(fence)s and state = 'running' for no key update offset 0) r
+"""
+WRITE_WAIT = f"""
+insert into rota.step (job_id, scheduled_for, {", ".join(Step._fields)})
+values (%(id)s, %(tick)s, {", ".join(f"%({name})s" for name in Step._fields)})
+on conflict (job_id, scheduled_for, step_name) do update
+set (ended_at, result, signals, signal_name) = (excluded.ended_at, excluded.result, excluded.signals, excluded.signal_name)
+"""
+TAKE_SIGNAL = f"""
+update rota.signal set taken_by = %(step_name)s where job_id = %(id)s and key = (
+  select key from rota.signal g where {_OPEN_SIGNAL.format("%(id)s", "%(tick)s")} and signal_name = any(%(signals)s) and sent_at <= %(until)s
+  order by sent_at, key limit 1)
+returning signal_name, value::text
+"""
+
+
+def _latest(table: str, names: str, large: str, where: str, order: str) -> str:
+    size = f"octet_length({large}::text)"
+    special = _TIMES | {large: f"case when {size} <= {SHOWN_BYTES} then {large}::text end", "bytes": size}
+    rows = f"select * from rota.{table} where job_id = %(id)s {where} order by ({order}) desc limit {SHOWN}"
+    return f"select {', '.join(special.get(name, name) for name in names.split())} from ({rows}) x order by ({order})"
+
+
+_OF_TICKS = "scheduled_for = any(%(ticks)s::timestamptz[])"
+LATEST_STEPS = _latest("step", STEP_COLUMNS, "result", f"and {_OF_TICKS}", "ended_at is null, scheduled_for, number")
+LATEST_SIGNALS = _latest("signal", SIGNAL_COLUMNS, "value", f"and coalesce({_OF_TICKS}, true)", "sent_at")
+
+_KEPT = """coalesce((select true from rota.run r where r.job_id = k.job_id and {0} limit 1),
+    (select true from rota.dead r where r.job_id = k.job_id and {0} limit 1),
+    (select true from rota.history r where r.job_id = k.job_id and {0} limit 1), {1})"""
+# A row whose run is still there is left alone for a day.
+FORGET = [
+    f"""
+with old as materialized (
+  select ctid as place, {kept} as kept from rota.{table} k
+  where checked_at < (select clock_timestamp() - make_interval(secs => %(keep)s)) order by checked_at limit {AT_ONCE} for update of k skip locked
+),
+kept as (
+  update rota.{table} set checked_at = clock_timestamp() - make_interval(secs => %(keep)s) + interval '1 day'
+  where ctid = any(array(select place from old where kept))
+),
+gone as (delete from rota.{table} where ctid = any(array(select place from old where not kept)))
+select count(*) from old
+"""
+    for table, kept in {
+        "step": _KEPT.format("r.scheduled_for = k.scheduled_for", "false"),
+        "signal": _KEPT.format(
+            "coalesce(r.scheduled_for = k.scheduled_for, true)",
+            "k.scheduled_for is null and (select true from rota.job j where j.id = k.job_id) is true",
+        ),
+    }.items()
+]
+
+
+def _run(key: RunKey) -> dict[str, str]:
+    return {"id": key.job_id, "tick": key.scheduled_for}
+
+
+def fall_asleep(ends: Sequence[End]) -> Steps[None]:
+    """For runs that the same transaction has just returned."""
+    ids, ticks = zip(*(end.key for end in ends), strict=True)
+    yield Query(FALL_ASLEEP, [list(ids), list(ticks), [Jsonb(json.loads(str(end.sleeps))) for end in ends]])
+
+
+def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+    rows = yield Query(STEPS if name is None else f"{STEPS} and step_name = %(name)s", {**_run(key), "name": name})
+    return list(map(Step._make, rows))
+
+
+def lock_attempt(key: RunKey, fence: int) -> Steps[str | None]:
+    rows = yield Query(LOCK_ATTEMPT, {**_run(key), "fence": fence})
+    return rows[0][0] if rows else None
+
+
+def write_wait(key: RunKey, step: Step) -> Steps[None]:
+    yield Query(WRITE_WAIT, {**_run(key), **step._asdict()})
+
+
+def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
+    return next(iter((yield Query(TAKE_SIGNAL, {**_run(key), **wait._asdict()}))), None)
+
+
+def add_signal(job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
+    add = "select rota.add_signal(%s::uuid, %s::timestamptz, %s, %s::jsonb, %s, %s)"
+    verdict: Verdict = (yield Query(add, [job_id, tick, *signal]))[0][0]
+    return verdict
+
+
+def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
+    which = {"id": job_id, "ticks": list(ticks)}
+    steps = [dict(zip(STEP_COLUMNS.split(), row, strict=True)) for row in (yield Query(LATEST_STEPS, which))]
+    return steps, [dict(zip(SIGNAL_COLUMNS.split(), row, strict=True)) for row in (yield Query(LATEST_SIGNALS, which))]
+
+
+def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
+    yield Query(f"delete from rota.step where {_OF_RUN} and number >= %(number)s", {**_run(key), "number": number})
+
+
+@transaction(pinned=True)
+def forget(keep: float) -> Steps[bool]:
+    """Deletes a portion of the steps and signals whose history is gone. Returns whether more may be left."""
+    more = False
+    for statement in FORGET:
+        more |= (yield Query(statement, {"keep": keep}))[0][0] == AT_ONCE
+    return more

@@ -1,0 +1,165 @@
+"""Steps and signals in the SQL store (`sched/store/common/steps.py`)."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sa
+from rota.sched.base.durations import shifted
+from rota.sched.base.storable import loads
+from rota.sched.model.steps import MOST_SIGNALS, SHOWN, SHOWN_BYTES, Step
+from rota.sched.store.sql import tables as t
+from rota.sched.store.sql.by_primary_key import MOST_KEYS
+from rota.sched.store.transaction import Query, Steps, transaction
+from rota.sched.store.views import SIGNAL_COLUMNS, STEP_COLUMNS
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End
+    from rota.sched.model.run import Run
+    from rota.sched.model.steps import NewSignal, Verdict
+    from rota.sched.store.sql.base import Base
+    from rota.sched.store.views import Row
+
+_s, _g = t.step.c, t.signal.c
+
+
+def _of(key: RunKey) -> tuple[sa.ColumnElement[bool], ...]:
+    return _s.job_id == key.job_id, _s.scheduled_for == key.scheduled_for
+
+
+def _open_signals(key: RunKey, names: Sequence[str]) -> sa.Select[Any]:
+    mine = sa.func.coalesce(_g.scheduled_for, key.scheduled_for) == key.scheduled_for
+    waiting = sa.select(t.signal).where(_g.job_id == key.job_id, mine, _g.taken_by.is_(None), _g.signal_name.in_(names))
+    return waiting.order_by(_g.sent_at, _g.signal_key).limit(1)
+
+
+def _step(row: Any) -> Step:
+    step = Step(*(getattr(row, name) for name in Step._fields))
+    return step._replace(signals=row.signals and json.loads(row.signals))
+
+
+def _insert(key: RunKey, step: Step) -> Query:
+    own = {"signals": t.json_text(step.signals), "checked_at": step.begun_at}
+    return Query(sa.insert(t.step), [{**key._asdict(), **step._asdict(), **own}])
+
+
+def keep_step(end: End, now: str) -> Steps[bool]:
+    """Stores the step of a locked run. Returns False if it is already there."""
+    if (yield from steps_of(end.key, str(end.reason))):
+        return False
+    yield _insert(end.key, Step(str(end.reason), end.number, shifted(now, -end.seconds), now, end.result))
+    return True
+
+
+def fallen_asleep(run: Run, end: End, now: str) -> Steps[Run]:
+    """A locked run that has just been returned sleeps until the first of its waits ends."""
+    times = []
+    for name in json.loads(str(end.sleeps)):
+        for wait in (each for each in (yield from steps_of(run.key, name)) if not each.ended_at):
+            signalled = wait.signals and (yield Query(_open_signals(run.key, wait.signals)))
+            times.append(now if signalled else str(wait.until))
+    return run.sleeping_until(max(now, min(times, default=now)))
+
+
+def steps_of(key: RunKey, name: str | None = None) -> Steps[list[Step]]:
+    named = [] if name is None else [_s.step_name == name]
+    return list(map(_step, (yield Query(sa.select(t.step).where(*_of(key), *named)))))
+
+
+def lock_attempt(store: Base, key: RunKey, fence: int) -> Steps[str | None]:
+    run = (yield from store.runs_of([key], whole=False)).get(key)
+    return (yield from store.now()) if run and run.state == "running" and run.fence == fence else None
+
+
+def write_wait(key: RunKey, step: Step) -> Steps[None]:
+    yield Query(sa.delete(t.step).where(*_of(key), _s.step_name == step.step_name))
+    yield _insert(key, step)
+
+
+def take_signal(key: RunKey, wait: Step) -> Steps[tuple[str, str] | None]:
+    for row in (yield Query(_open_signals(key, wait.signals or []).where(_g.sent_at <= wait.until))):
+        taken = sa.update(t.signal).where(_g.job_id == key.job_id, _g.signal_key == row.signal_key)
+        yield Query(taken.values(taken_by=wait.step_name))
+        return row.signal_name, row.value
+    return None
+
+
+def add_signal(store: Base, job_id: str, tick: str | None, signal: NewSignal) -> Steps[Verdict]:
+    """The same rules as `rota.add_signal` and `rota.wake_for_signal` of the Postgres store."""
+    jobs = yield Query(sa.select(t.job.c.recurring).where(t.job.c.id == job_id).with_for_update())
+    unended = sa.or_(t.run.c.ended_at.is_(None), t.run.c.state == "dead")
+    runs = yield from store.lock_runs(unended if tick is None else t.run.c.scheduled_for == tick, job=job_id)
+    same = sa.select(t.signal).where(_g.job_id == job_id, _g.signal_key == signal.key)
+    for row in (yield Query(same.with_for_update(read=True))):
+        alike = (row.scheduled_for, row.signal_name, loads(row.value)) == (tick, signal.name, loads(signal.value))
+        return "duplicate" if alike else "conflict"
+    if tick is None and (len(runs) > 1 or (jobs and jobs[0].recurring)):
+        return "schedule"
+    if not (any(run.live or run.state == "dead" for run in runs) or (jobs and tick is None)):
+        return "ended" if runs or tick is None else "unknown"
+    if (yield Query(sa.select(sa.func.count()).where(_g.job_id == job_id)))[0][0] >= MOST_SIGNALS:
+        return "full"
+    now = yield from store.now()
+    row = {"signal_name": signal.name, "value": signal.value, "signal_key": signal.key, "sent_by": signal.by}
+    yield Query(
+        sa.insert(t.signal), [{**row, "job_id": job_id, "scheduled_for": tick, "sent_at": now, "checked_at": now}]
+    )
+    for run in (run for run in runs if run.asleep and str(run.retry_at) > now):
+        waits = yield Query(sa.select(t.step).where(*_of(run.key), _s.ended_at.is_(None)).with_for_update(read=True))
+        if any(signal.name in (_step(wait).signals or ()) for wait in waits):
+            yield from store.write([run.sleeping_until(now)])
+    return "sent"
+
+
+def _latest(table: sa.Table, names: str, large: str, where: Any, *order: Any) -> Steps[list[Row]]:
+    size = sa.func.length(table.c[large])
+    special = {large: sa.case((size <= SHOWN_BYTES, table.c[large])), "bytes": size, "key": _g.signal_key}
+    columns = (special[name] if name in special else table.c[name] for name in names.split())
+    rows = yield Query(sa.select(*columns).where(where).order_by(*(each.desc() for each in order)).limit(SHOWN))
+    return [dict(zip(names.split(), row, strict=True)) for row in reversed(rows)]
+
+
+def latest_steps(job_id: str, ticks: Sequence[str]) -> Steps[tuple[list[Row], list[Row]]]:
+    mine = (_s.job_id == job_id) & _s.scheduled_for.in_(ticks)
+    steps = yield from _latest(t.step, STEP_COLUMNS, "result", mine, _s.ended_at.is_(None), _s.scheduled_for, _s.number)
+    mine = (_g.job_id == job_id) & (_g.scheduled_for.is_(None) | _g.scheduled_for.in_(ticks))
+    signals = yield from _latest(t.signal, SIGNAL_COLUMNS, "value", mine, _g.sent_at)
+    return [step | {"signals": step["signals"] and json.loads(step["signals"])} for step in steps], signals
+
+
+def forget_steps_from(key: RunKey, number: int) -> Steps[None]:
+    yield Query(sa.delete(t.step).where(*_of(key), _s.number >= number))
+
+
+def awaiting(columns: Any, name: str) -> sa.ColumnElement[bool]:
+    """The condition of the filter `awaits`. In JSON text, only a whole name begins after a bracket or a space, and a quote."""
+    text = str(t.json_text(name))
+    named = sa.or_(*(sa.func.replace(_s.signals, before + text, "") != _s.signals for before in ("[", ", ")))
+    return sa.exists().where(
+        _s.job_id == columns.job_id, _s.scheduled_for == columns.scheduled_for, _s.ended_at.is_(None), named
+    )
+
+
+@transaction()
+def forget(store: Base, keep: float) -> Steps[bool]:
+    """Deletes the steps and signals of a portion of the jobs whose history is gone. Returns whether more may be left."""
+    before, r, more = shifted((yield from store.now()), -min(keep, 1e10)), t.run.c, False
+    for table in (t.step, t.signal):
+        c = table.c
+        jobs = sorted(
+            {job for (job,) in (yield Query(sa.select(c.job_id).where(c.checked_at < before).limit(MOST_KEYS)))}
+        )
+        has_run = sa.exists().where(
+            r.job_id == c.job_id, r.scheduled_for == sa.func.coalesce(c.scheduled_for, r.scheduled_for)
+        )
+        has_job = sa.exists().where(t.job.c.id == c.job_id, c.scheduled_for.is_(None))
+        old = (c.job_id.in_(jobs), c.checked_at < before)
+        if jobs:
+            yield Query(sa.delete(table).where(*old, ~has_run, ~has_job))
+            yield Query(sa.update(table).where(*old).values(checked_at=shifted(before, 86_400.0)))
+        more |= bool(jobs)
+    return more

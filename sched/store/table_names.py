@@ -1,0 +1,32 @@
+"""The names of the stores' tables, without their prefix. Tests compare them with the schemas."""
+
+from __future__ import annotations
+
+_OF_JOBS = (
+    *(
+        "job",
+        "run",
+        "key",
+        "need",
+        "step",
+        "signal",
+        "expected",
+        "event",
+        "handler",
+        "served",
+        "run_checkpoint",
+        "run_start",
+    ),
+    *("former_name", "former_key", "applied_schedule", "replaced_job", "key_runner", "latest_start", "regating"),
+    *("mailbox_lease", "mailbox_binding", "mailbox_letter"),
+)
+POSTGRES_CONTENT = (*_OF_JOBS, "dead", "history", "limits", "run_progress", "cancelled_run", "paused_run")
+SQL_CONTENT = (*_OF_JOBS, "limit")
+"""The tables that jobs and workers fill. A store still works after someone has emptied them."""
+
+POSTGRES = (
+    *POSTGRES_CONTENT,
+    *("queue", "access", "member", "duty", "store", "migration", "notice"),
+    *("broker_in_use", "broker_message", "broker_queue", "broker_consumer"),
+)
+"""All tables of the Postgres store, apart from the days of history."""

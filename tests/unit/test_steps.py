@@ -1,0 +1,215 @@
+"""The rules for handlers that have steps, in a sandbox. tests/store/test_steps.py tries each store."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+
+import pytest
+from rota import App, Context, NoSignal, Retry, UsageError
+from rota.testing import Sandbox
+from rota.workers.running import steps
+
+
+@pytest.fixture
+def start():
+    """Submits a job of a handler, and runs it. Returns the sandbox and the job."""
+    boxes = []
+
+    def start(function):
+        app = App("shop")
+        handler = app.handler(name="flow", retry=Retry(attempts=3))(function)
+        app.handler(name="other")(lambda: None)
+        boxes.append(box := Sandbox(app))
+        job = box.client.submit(handler.call())
+        box.run_due()
+        return box, job
+
+    yield start
+    for box in boxes:
+        box.close()
+
+
+def outcomes(box):
+    return [run.outcome for run in box.runs if run.handler == "flow"]
+
+
+def other(ctx):
+    return ctx.app.handlers["other"].call()
+
+
+@dataclass
+class Price:
+    amount: Decimal
+    day: date
+
+
+def price() -> Price:
+    return Price(Decimal("1.10"), date(2026, 1, 2))
+
+
+def pair():
+    return (1, {"b": 1, "a": 2})
+
+
+def test_the_first_call_and_later_attempts_get_the_same_value(start):
+    seen = []
+
+    def flow(ctx: Context):
+        seen.append(repr([ctx.step("price", price), ctx.step("pair", pair)]))
+        ctx.sleep("rest", "30d")
+
+    box, _ = start(flow)
+    box.advance("31d")
+    assert outcomes(box) == ["sleep", "succeeded"]
+    assert seen == [repr([price(), [1, {"b": 1, "a": 2}]])] * 2
+
+
+def test_a_deploy_may_add_remove_and_reorder_steps_but_not_change_the_type_of_one(start):
+    calls, names = [], ["a", "b", "gone"]
+
+    def number() -> int:
+        return 1
+
+    def text() -> str:
+        return "one"
+
+    def flow(ctx: Context):
+        for name in names:
+            ctx.step(name, calls.append, name)
+        ctx.sleep("first", "1d")
+        ctx.step("typed", text if "changed" in names else number)
+        ctx.sleep("second", "1d")
+
+    box, job = start(flow)
+    names[:] = ["new", "b", "a"]
+    box.advance("25h")
+    names.append("changed")
+    box.advance("1d")
+    assert calls == ["a", "b", "gone", "new", "changed"]
+    assert "step 'typed' does not fit the return annotation" in box.client.get(job).dead[0]["reason"]
+
+
+def in_block(ctx):
+    with ctx.transaction():
+        ctx.step("a", int)
+
+
+def after_portion(ctx):
+    with ctx.transaction(checkpoint=1):
+        pass
+    ctx.step("a", int)
+
+
+async def later():
+    pass
+
+
+@pytest.mark.parametrize(
+    ("flow", "reason"),
+    [
+        (lambda ctx: [ctx.step("a", int) for _ in range(2)], "already used that name"),
+        (lambda ctx: [ctx.wait_for("a", timeout=0, default=1) for _ in range(2)], "already used that name"),
+        (lambda ctx: ctx.step("a", ctx.sleep, "b", 1), "inside another step"),
+        (lambda ctx: [ctx.follow(other(ctx)), ctx.sleep("a", 1)], "each resume would record again"),
+        (lambda ctx: [ctx.submit(other(ctx)), ctx.sleep("a", 1)], "each resume would do again"),
+        (after_portion, "each resume would do again"),
+        (in_block, "is open"),
+        (lambda ctx: ctx.step("a", object), "cannot be stored"),
+        (lambda ctx: ctx.step("a", lambda: "x" * 1_100_000), "the limit is 1048576"),
+        (lambda ctx: ctx.step("a", later), "await ctx.astep"),
+        (lambda ctx: [ctx.step(str(n), int) for n in range(6)], "limit of 5 steps"),
+        (lambda ctx: ctx.wait_for("a", timeout=0), "no signal 'a' has come"),
+    ],
+)
+def test_a_mistake_kills_the_run_at_once_with_a_remedy(start, monkeypatch, flow, reason):
+    monkeypatch.setattr(steps, "MOST_STEPS", 5)
+    box, job = start(flow)
+    assert outcomes(box) == ["dead"]
+    assert reason in box.client.get(job).dead[0]["reason"]
+
+
+@pytest.mark.parametrize("caught", [Exception, BaseException])
+def test_a_handler_cannot_swallow_its_suspension(start, caught):
+    calls = []
+
+    def flow(ctx: Context):
+        with suppress(caught):
+            ctx.sleep("rest", "1d")
+        with suppress(caught):
+            ctx.step("after", calls.append, 1)
+        ctx.follow(other(ctx))
+
+    box, _ = start(flow)
+    assert (outcomes(box), calls, list(box.client.jobs())) == (["sleep"], [], [])
+    box.advance("25h")
+    assert ([run.handler for run in box.runs], calls) == (["flow", "flow", "other"], [1])
+
+
+def test_a_timeout_without_a_default_raises_at_each_resume(start):
+    def flow(ctx: Context):
+        try:
+            return ctx.wait_for("paid", timeout="1d")
+        except NoSignal:
+            ctx.sleep("grace", "1d")
+            return "reminded"
+
+    box, job = start(flow)
+    box.advance("25h")
+    box.client.signal(job, "paid", True)
+    box.advance("1d")
+    assert box.client.wait(job, 0) == "reminded"
+
+
+@pytest.mark.parametrize("group", [False, True], ids=["gather", "TaskGroup"])
+def test_steps_beside_a_wait_end_before_the_run_sleeps_and_each_wait_can_wake_it(start, group):
+    calls = []
+
+    async def slow(n: int) -> int:
+        await asyncio.sleep(0.03)
+        calls.append(n)
+        return n
+
+    async def flow(ctx: Context):
+        async def branch():
+            return [await ctx.astep("a", slow, 1), await ctx.astep("b", calls.append, 2)]
+
+        async def timer():
+            await ctx.asleep("rest", "1d")
+            await ctx.astep("c", slow, 3)
+
+        parts = [ctx.await_for("go"), timer(), branch()]
+        if not group:
+            return await asyncio.gather(*parts)
+        async with asyncio.TaskGroup() as tasks:
+            running = [tasks.create_task(part) for part in parts]
+        return [task.result() for task in running]
+
+    box, job = start(flow)
+    assert calls == [1, 2]
+    box.advance("25h")
+    assert calls == [1, 2, 3]
+    box.client.signal(job, "go", "now")
+    box.run_due()
+    assert (outcomes(box), box.client.wait(job, 0)) == (["sleep", "sleep", "succeeded"], ["now", None, [1, None]])
+
+
+def test_a_worker_that_dies_after_a_step_does_not_repeat_it(start):
+    calls = []
+    box, job = start(lambda ctx: [ctx.wait_for("go"), ctx.step("pay", calls.append, 1)])
+    box.kill_worker()
+    box.client.signal(job, "go")
+    box.run_due()
+    assert (outcomes(box), calls) == (["sleep", "lost", "succeeded"], [1])
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "cause"),
+    [("", 1, "not empty"), ("go ", 1, "no spaces"), ("go", {1}, "JSON"), ("go", "x" * 2**20, "the limit is")],
+    ids=["empty", "space", "set", "large"],
+)
+def test_an_invalid_signal_is_refused(start, name, value, cause):
+    box, job = start(lambda ctx: ctx.wait_for("go"))
+    with pytest.raises(UsageError, match=cause):
+        box.client.signal(job, name, value)

@@ -1,0 +1,89 @@
+"""Commits the steps of a process in groups, each step together with its writes and jobs (`group_commit.py`).
+
+A handler waits for its step, so its own thread does the work: one thread at a time commits the steps of all that wait. If that fails, each
+commits its own step, and so gets its own error.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from rota.sched.store.user_writes import Patience
+from rota.workers.attempts.handover import MOST_BYTES, MOST_WRITES
+from rota.workers.commits.group_commit import WAIT_SECONDS, Failure, commit, lock_seconds
+from rota.workers.commits.transaction import superseded
+from rota.workers.commits.write_lanes import IN_GROUP
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rota.sched.base.ids import RunKey
+    from rota.sched.model.attempts import End, Standing
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
+
+
+@dataclass(eq=False, slots=True)
+class _Waiting:
+    """A step in the line. Its thread continues when `turn` is released: with an `outcome`, or else to commit the next group."""
+
+    attempt: Attempt
+    end: End
+    turn: threading.Lock = field(default_factory=threading.Lock)
+    outcome: Mapping[RunKey, Standing] | Failure | None = None
+
+
+class StepCommits:
+    def __init__(self, pools: Pools) -> None:
+        self._pools, self._lock = pools, threading.Lock()
+        self._line: list[_Waiting] = []
+        """The first step is that of the thread which commits."""
+
+    def store(self, attempt: Attempt, end: End) -> bool:
+        """Commits a step with `attempt.pending`. Returns False if it was already stored. Raises the error of its writes, or Superseded."""
+        began, outcome = time.monotonic(), self._in_group(_Waiting(attempt, end))
+        alone = False
+        while isinstance(outcome, Failure):
+            attempt.unsure |= outcome.away and not outcome.at_limit
+            if alone and (attempt.cancelled or attempt.lost or not outcome.may_repeat(attempt, began)):
+                raise outcome.error
+            patience = Patience(lock_seconds(time.monotonic() - began), WAIT_SECONDS)
+            time.sleep(patience.lock / 4 * alone)
+            outcome, alone = commit(self._pools, [(attempt, end)], patience), True
+        attempt.unsure = False
+        if (standing := outcome.get(end.key)) and (standing.state, standing.fence) != ("running", end.fence):
+            raise superseded(attempt)
+        return standing is None
+
+    def _in_group(self, me: _Waiting) -> Mapping[RunKey, Standing] | Failure:
+        me.turn.acquire()
+        with self._lock:
+            self._line.append(me)
+            waits = len(self._line) > 1
+        if waits:
+            me.turn.acquire()
+        if me.outcome is None:
+            group = self._group()
+            outcome = commit(self._pools, [(each.attempt, each.end) for each in group], IN_GROUP)
+            for each in group:
+                each.outcome = outcome
+            with self._lock:
+                self._line = [each for each in self._line if each.outcome is None]
+                following = self._line[:1]
+            for each in (*following, *group[1:]):
+                each.turn.release()
+        assert me.outcome is not None
+        return me.outcome
+
+    def _group(self) -> list[_Waiting]:
+        """It has only one step of each run, because the store answers by run."""
+        group: dict[RunKey, _Waiting] = {}
+        number = size = 0
+        for each in self._line.copy():
+            if number < 2 * MOST_WRITES and size < 2 * MOST_BYTES and group.setdefault(each.end.key, each) is each:
+                number += len(each.attempt.pending)
+                size += each.attempt.pending.size + len(each.end.result or "")
+        return list(group.values())

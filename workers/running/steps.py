@@ -1,0 +1,305 @@
+"""Runs the steps and the waits of an attempt (`sched/model/steps.py`).
+
+While the function of a step runs, `ctx` uses a `StepAttempt` in place of the attempt. So the step has its own pending writes and its own
+transaction, also beside other steps, and all rules for writes hold for it as for a whole handler.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import time
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Any
+
+from rota.sched.base.arguments import quoted
+from rota.sched.base.durations import seconds
+from rota.sched.base.errors import Refused, UsageError
+from rota.sched.base.least_size import least_size
+from rota.sched.base.storable import checked_loads, clean_json, loads
+from rota.sched.handlers.exceptions import NoRetry, NoSignal, Suspend
+from rota.sched.handlers.returns import Returns
+from rota.sched.model.steps import MOST_AWAITED, MOST_STEPS, RUN_LIMIT, VALUE_LIMIT, Step, Wait, check_name
+from rota.sched.store.common.steps import decide, keeping_steps, stored_steps
+from rota.sched.store.transaction import run_awaited, run_now
+from rota.workers.attempts.handover import NOTHING
+from rota.workers.commits.step_commits import StepCommits
+from rota.workers.commits.transaction import TURN, refuse_if_over, superseded
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from rota.sched.model.attempts import End
+    from rota.sched.model.policy import Duration
+    from rota.sched.store.transaction import Work
+    from rota.workers.attempts.attempt import Attempt
+    from rota.workers.commits.connection_pools import Pools
+
+IN_STEP: ContextVar[Any] = ContextVar("step", default=None)
+"""The `StepAttempt` whose function is running in this thread or task."""
+LOOK_SECONDS = 0.005
+
+
+class StepAttempt:
+    """An attempt as one step sees it. All other attributes are those of the attempt.
+
+    step_end: the end that stores the step, once its function has returned.
+    close_block: commits or rolls back a `ctx.transaction()` that the function has left.
+    """
+
+    __slots__ = ("block", "close_block", "committing", "completed", "pending", "step", "step_end", "unsure", "whole")
+
+    def __init__(self, whole: Attempt, step: str) -> None:
+        self.whole, self.step, self.pending = whole, step, NOTHING
+        self.committing = self.completed = self.unsure = False
+        self.block: Any = None
+        self.close_block = self.step_end = self.block
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.whole, name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        object.__setattr__(self, name, value) if name in self.__slots__ else setattr(self.whole, name, value)
+
+
+class Steps:
+    """The steps of one attempt. Each method is a `Work`, which serves `def` and `async def` handlers."""
+
+    def __init__(self, attempt: Attempt, pools: Pools) -> None:
+        if attempt.handler.hosted:
+            raise UsageError("a task of Celery cannot have steps or waits: write a handler of Rota, and submit it")
+        self._attempt, self._pools, self._store = attempt, pools, keeping_steps(pools.store)
+        pools.step_commits = pools.step_commits or StepCommits(pools)
+        self._stored: dict[str, Step] | None = None if attempt.run.returned else {}
+        self._used: set[str] = set()
+        self._open: list[Step] = []
+        """The waits that have not ended."""
+        self._busy = self._count = self._last = self._bytes = 0
+        """The number of steps that are running, and of all that the run has, with the highest number and the size of their results."""
+
+    def step(self, name: str, function: Callable[..., Any], call: Callable[[], Any], *, awaited: bool) -> Work[Any]:
+        """`call` calls the function with its arguments."""
+        if not callable(function):
+            raise UsageError(f"step {name!r} got {quoted(function)}: give the function, and its arguments after it")
+        with self._claim(name):
+            returns = _returns(function)
+            if (stored := (yield from self._find(name, waits=False, awaited=awaited))) is not None:
+                return _loaded(name, returns, str(stored.result))
+            own: Any = StepAttempt(self._attempt, name)
+            number, began, before = self._number(), time.monotonic(), IN_STEP.set(own)
+            try:
+                try:
+                    text = self._dumped(name, returns, (yield _call(name, call, awaited=awaited)))
+                    value = _loaded(name, returns, text)
+                    own.step_end = self._end(name, number, text, began)
+                    refuse_if_over(own, self._pools)
+                except BaseException as error:
+                    if own.close_block is not None and not isinstance(error, GeneratorExit):
+                        yield own.close_block(error)
+                    raise
+                new = yield from self._commit(own, awaited=awaited)
+            finally:
+                own.completed = True  # for the threads and tasks that the function has left behind
+                IN_STEP.reset(before)
+            self._attempt.renewed = time.monotonic()
+            if not new:
+                self._stored = None
+                value = _loaded(name, returns, str((yield from self._find(name, waits=False, awaited=awaited)).result))  # type: ignore[union-attr]
+            return value
+
+    async def astep(self, name: str, function: Callable[..., Any], call: Callable[[], Any]) -> Any:
+        """A function that is not async runs in a thread together with its commit, because its transaction belongs to that thread."""
+        if inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__):
+            return await run_awaited(self.step(name, function, call, awaited=True))
+        with self._counted():
+            return await asyncio.to_thread(run_now, self.step(name, function, call, awaited=False))
+
+    @contextmanager
+    def _counted(self) -> Iterator[None]:
+        with TURN:
+            self._busy += 1
+        try:
+            yield
+        finally:
+            with TURN:
+                self._busy -= 1
+
+    def _end(self, name: str, number: int, text: str, began: float) -> End:
+        attempt = self._attempt
+        renews = attempt.policy.retrying(attempt.handler.retry).retry_for is not None
+        took = time.monotonic() - began
+        return attempt.end("step", name, text, seconds=took, redispatch=renews, waits=True, number=number)
+
+    def _commit(self, own: Any, *, awaited: bool) -> Work[bool]:
+        """After a commit without an answer, only the next attempt can know whether the step is stored."""
+        if own.block is not None and own.close_block is None:
+            raise Refused(f"step {own.step!r} has returned while a ctx.transaction() was still open: leave it first")
+        try:
+            if own.close_block is not None:
+                yield own.close_block(None)
+                return True
+            store = partial(self._pools.step_commits.store, own, own.step_end)
+            new: bool = yield asyncio.to_thread(store) if awaited else store()
+        except BaseException as error:
+            self._attempt.unsure |= (
+                own.unsure or (own.committing and not own.completed) or isinstance(error, asyncio.CancelledError)
+            )
+            raise
+        return new
+
+    def wait(self, name: str, signals: Sequence[str], duration: float | None, *, awaited: bool) -> Work[Step]:
+        """Returns the wait once it has ended. Until then, it raises Suspend."""
+        attempt = self._attempt
+        with self._claim(name):
+            step = yield from self._find(name, waits=True, awaited=awaited)
+            if step is None or step.ended_at is None:
+                wait = Wait(name, step.number if step else self._number(), list(signals), duration)
+                request = decide(self._store, attempt.run.key, attempt.run.fence, wait)
+                if (step := (yield from self._pools.request(attempt, request, awaited=awaited))) is None:
+                    raise superseded(attempt)
+                self._bytes += len(step.result or "")
+        if step.ended_at is not None:
+            return step
+        self._open.append(step)
+        if awaited:
+            yield asyncio.sleep(0)  # the tasks of a `gather` may not have begun
+        while self._busy:  # a step beside this wait would be cut off
+            yield asyncio.sleep(LOOK_SECONDS) if awaited else time.sleep(LOOK_SECONDS)
+        attempt.asleep = tuple(self._open)
+        raise Suspend
+
+    @contextmanager
+    def _claim(self, name: str) -> Iterator[None]:
+        """Raises an error unless a step with this name can begin here. The name of one that fails stays free."""
+        attempt = self._attempt
+        check_name(name, "the name of a step")
+        with TURN:
+            refuse_if_over(attempt, self._pools)
+            if why := self._why_not(name):
+                raise NoRetry(f"step {name!r} cannot begin, because {why}")
+            self._used.add(name)
+        try:
+            with self._counted():
+                yield
+        except BaseException:
+            self._used.discard(name)
+            raise
+
+    def _why_not(self, name: str) -> str | None:
+        attempt, outer = self._attempt, IN_STEP.get()
+        causes = {
+            "the run has already used that name: give each step its own, for example with the id of its item": name
+            in self._used,
+            "it is inside another step: call it from the handler": outer is not None and outer.whole is attempt,
+            "a ctx.transaction() is open: open it inside the step's function": attempt.block is not None,
+            "a ctx.write or ctx.follow outside the steps is pending, which each resume would record again: "
+            "move it into a step, or below the last one": bool(attempt.pending),
+            "the handler has submitted a job or committed a transaction outside the steps, which each resume would do again: "
+            "move that into a step": attempt.acted,
+        }
+        return next((why for why, holds in causes.items() if holds), None)
+
+    def _find(self, name: str, *, waits: bool, awaited: bool) -> Work[Step | None]:
+        """The stored step with this name. The first call reads all of them."""
+        if (stored := self._stored) is None:
+            rows = yield from self._pools.request(
+                self._attempt, stored_steps(self._store, self._attempt.run.key), awaited=awaited
+            )
+            self._stored = stored = {step.step_name: step for step in rows}
+            self._count = max(self._count, len(rows))
+            self._last = max([self._last, *(step.number for step in rows)])
+            self._bytes = max(self._bytes, sum(len(step.result or "") for step in rows))
+        if (step := stored.get(name)) and waits == (step.until is None):
+            kind = "the result of a function" if waits else "a wait"
+            raise NoRetry(f"step {name!r} is stored as {kind}: give the new step another name")
+        return step
+
+    def _number(self) -> int:
+        with TURN:
+            if self._count >= MOST_STEPS or self._bytes > RUN_LIMIT:
+                limit = f"{MOST_STEPS} steps" if self._count >= MOST_STEPS else f"{RUN_LIMIT} bytes of results"
+                raise NoRetry(f"the run has reached its limit of {limit}: continue in a new job, with ctx.follow")
+            self._count, self._last = self._count + 1, self._last + 1
+            return self._last
+
+    def _dumped(self, name: str, returns: Returns, value: Any) -> str:
+        """Another attempt would repeat the function, and return the same kind of value."""
+        text = ""
+        try:
+            if (size := least_size(value, 2 * VALUE_LIMIT)) <= 2 * VALUE_LIMIT:
+                size = len((text := returns.dump(value)).encode())
+                if "{" in text:
+                    checked_loads(text)
+        except Exception as error:  # the serializers of a user's class may raise anything
+            why = str(error).replace("of the handler", "of its function")
+            raise NoRetry(f"the result of step {name!r} cannot be stored: {why}") from error
+        if size > VALUE_LIMIT or clean_json(text) != text:
+            why = f"{size} bytes or more, the limit is {VALUE_LIMIT}" if size > VALUE_LIMIT else "a NUL character"
+            raise NoRetry(f"the result of step {name!r} has {why}: store the data elsewhere, and return a reference")
+        self._bytes += size
+        return text
+
+    def sleep(self, name: str, duration: Duration, *, awaited: bool) -> Work[None]:
+        yield from self.wait(name, [], seconds(duration, f"the duration of sleep {name!r}"), awaited=awaited)
+
+    def wait_for(
+        self, signal: str | Sequence[str], timeout: Duration | None, default: Any, name: str | None, *, awaited: bool
+    ) -> Work[Any]:
+        several = isinstance(signal, list | tuple)
+        names = [check_name(each, "the name of a signal") for each in (signal if several else [signal])]
+        if not 0 < len(names) <= MOST_AWAITED:
+            raise UsageError(f"wait_for got {len(names)} signals: give 1 to {MOST_AWAITED}")
+        if timeout is None and default is not ...:
+            raise UsageError(
+                f"wait_for({quoted(signal)}) has a default, which it would never return: give a timeout, too"
+            )
+        duration = None if timeout is None else seconds(timeout, "timeout")
+        step = yield from self.wait(
+            " or ".join(sorted(names)) if name is None else name, names, duration, awaited=awaited
+        )
+        if step.signal_name is not None:
+            value = loads(str(step.result))
+            return (step.signal_name, value) if several else value
+        if default is ...:
+            raise NoSignal(f"no signal {' or '.join(map(repr, names))} has come by {step.until}")
+        return default
+
+
+def _call(name: str, call: Callable[[], Any], *, awaited: bool) -> Any:
+    if inspect.isawaitable(value := call()) and not awaited:
+        getattr(value, "close", lambda: None)()
+        remedy = "give an `async def` function and its arguments to `await ctx.astep`, without a lambda"
+        raise NoRetry(f"the function of step {name!r} has returned something to await: {remedy}")
+    return value
+
+
+def _returns(function: Callable[..., Any]) -> Returns:
+    """A closure is a new function at each call, and must not stay in a cache."""
+    plain = getattr(function, "__func__", function)
+    while isinstance(plain, partial):
+        plain = plain.func
+    if inspect.isclass(plain) or inspect.isbuiltin(plain):  # they may have no signature
+        return _shared_returns(_anything)
+    shared = inspect.isfunction(plain) and "<locals>" not in plain.__qualname__
+    return _shared_returns(plain) if shared else Returns(plain, "")
+
+
+def _anything() -> Any: ...
+
+
+@lru_cache(maxsize=4096)
+def _shared_returns(function: Callable[..., Any]) -> Returns:
+    return Returns(function, "")
+
+
+def _loaded(name: str, returns: Returns, text: str) -> Any:
+    try:
+        return returns.load_exactly(json.loads(text))
+    except UsageError as error:
+        remedy = "correct the annotation, give the step a new name, or redrive the run with --from-step"
+        raise NoRetry(
+            f"the result of step {name!r} does not fit the return annotation of its function ({error}): {remedy}"
+        ) from None
