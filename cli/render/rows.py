@@ -168,7 +168,7 @@ _NOTES = {
 def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterable[Reason]) -> Iterator[str | Text]:
     """Describes a job: why it waits, its next run, its live and dead runs, and its history.
 
-    The latest error has its traceback and its log.
+    The latest error has its traceback, and its run has its logs.
     """
     from rich.text import Text  # noqa: PLC0415 - keeps `rota --help` fast
 
@@ -212,7 +212,7 @@ def _future(view: JobView, job: Row) -> Iterator[str]:
 
 
 def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: bool, trace: bool) -> Iterator[str]:
-    """Describes a run. With `whole`, also its arguments. With `trace`, also the traceback and the log of its latest error."""
+    """Describes a run. With `whole`, also its arguments. With `trace`, also its logs, and the traceback of its latest error."""
     key, ended = output.run_id(run["job_id"], run["scheduled_for"]), run.get("ended_at") or run.get("died_at")
     took = f", took {output.duration(seconds_between(run['begun_at'], ended))}" if ended and run["begun_at"] else ""
     yield f"{title} {key}: {state}, attempt {run['attempt']}{took}, {run['handler']} on {run['queue']}"
@@ -236,9 +236,9 @@ def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: b
         yield f"  attempt {error.get('attempt')}{after}: {error.get('type')}: {error.get('message')}"
         if trace and error is next(each for each in reversed(errors) if each.get("traceback")):
             yield from (f"{output.CONTINUED}{line}" for line in error["traceback"].splitlines())
-            if error.get("log"):
-                yield f"  log of attempt {error.get('attempt')}, in UTC:"
-                yield from (f"{output.CONTINUED}{log_line(line)}" for line in error["log"])
+        if trace and error.get("log"):
+            yield f"  log of attempt {error.get('attempt')}, in UTC:"
+            yield from (f"{output.CONTINUED}{part}" for line in error["log"] for part in log_line(line).split("\n"))
 
 
 def log_line(line: Mapping[str, Any]) -> str:
@@ -246,7 +246,9 @@ def log_line(line: Mapping[str, Any]) -> str:
     if "left_out" in line:
         return f"... {line['message']} ..."
     source = "" if line["logger"] in {"", "root"} else f"{line['logger']}: "
-    return f"{line['at'][11:23]} {line['level']:7} " + f"{source}{line['message']}".replace("\n", "\n" + " " * 21)
+    return f"{line['at'][11:23]} {line['level']:7} " + output.shown(source + line["message"]).replace(
+        "\n", "\n" + " " * 21
+    )
 
 
 def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:

@@ -36,13 +36,20 @@ _PASSWORD = re.compile(
     r"(?P<before>\b[a-z][a-z0-9+.-]{0,30}://[^\s:/@]*):(?:[^\s/]{1,200}|(?!\d{1,5}[/?#])\S{1,200})@", re.IGNORECASE
 )
 _SECRET = re.compile(
-    r"""(?P<name>["']?\b\w{0,40}(?:password|passwd|secret|token|api_?key|access_?key|authorization)["']?\s*[=:]\s*)"""
+    r"""(?P<name>["']?\b\w{0,40}(?:password|passwd|secret|token|api_?key|access_?key|authorization|sessionid)["']?\s*[=:]\s*)"""
     r"""(?P<value>(?:(?:bearer|basic)\s+)?(?:'[^']*'|"[^"]*"|[^\s,;&)}'"]+))""",
     re.IGNORECASE,
 )
+_OTHERS = re.compile(
+    r"(?P<option>--(?:password|secret|token|api-key) +(?!-))\S+|(?P<query>[?&][\w-]{0,20}sig(?:nature)?=)[^\s&'\"]+"
+    r"|(?P<pem>-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----)(?:[\w\s+/=\\:,]|-(?!-))*",
+    re.IGNORECASE,
+)
+"""Matches a secret on a command line, the signature of a URL, and a private key."""
 
 
 def mask_text(text: str) -> str:
     """Hides secrets in free text, such as error messages: passwords in URLs, and values after `password=` or `token:`."""
     text = _PASSWORD.sub(lambda found: f"{found['before']}:{_HIDDEN}@", text)
+    text = _OTHERS.sub(lambda found: found[found.lastgroup or 0] + _HIDDEN, text)
     return _SECRET.sub(lambda found: found["name"] + _HIDDEN, text)

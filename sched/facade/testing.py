@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import signal
 import tempfile
 import threading
@@ -44,7 +45,8 @@ from rota.sched.client.client import Client
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
-from rota.sched.scheduler.simulated import DEFAULTS, SimulatedScheduler
+from rota.sched.member.settings import Settings
+from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
 from rota.sched.store.transaction import Steps, Transaction, transaction
@@ -189,6 +191,7 @@ class Sandbox:
         clients = default.Clients.of(self.client)
         self.async_client = clients.awaited
         """The asyncio version of `client`. It works in every event loop."""
+        log_capture.keep(Settings.from_env({}, attempt_log=os.environ.get("ROTA_ATTEMPT_LOG") or None).attempt_log)
         self._pools = Pools(self._store, 1)
         self._loop = event_loop.take()
         self._duties = SimulatedScheduler(self._own_client)
@@ -331,7 +334,6 @@ class Sandbox:
 
     def _call(self, attempt: Attempt) -> tuple[Any, BaseException | None]:
         """Calls a handler with a copy of the context variables of the test and of the worker's hooks."""
-        log_capture.keep(DEFAULTS.attempt_log)
         variables = copy_context()
         for variable, value in self._set_by_hooks.items():
             variables.run(variable.set, value)

@@ -80,9 +80,7 @@ def test_an_isolated_handler_keeps_what_it_prints_and_the_worker_prints_it_too(f
     error = failing.error(job := failing.submit("prints", text=end, end=end))
     own = [("stdout", end), ("WARNING", "logged"), ("stderr", "password=***")]
     assert lines(error)[:3] == own
-    assert sorted(lines(error)[3:]) == sorted(
-        [("stdout", f"{end} from a program"), *[("stdout", "no newline")] * (end == "raise")]
-    )
+    assert sorted(lines(error)[3:]) == sorted([("stdout", f"{end} from a program"), ("stdout", "no newline")])
     assert failing.client.get(before).history[0]["errors"] is None
     assert f"{end}\nlogged\npassword=HUNTER2\n" in failing.log_of(failing.worker)
     assert f"{end} from a program\n" in failing.log_of(failing.worker)
@@ -93,6 +91,13 @@ def test_each_of_200_runs_at_once_keeps_its_own_lines(failing):
     calls = [Call(f"crowd_{'task' if n % 2 else 'thread'}", {"n": n}, "failing") for n in range(200)]
     for n, job in enumerate(failing.client.submit_many(calls)):
         assert lines(failing.error(job)) == [("INFO", str(n))] * 5
+
+
+def test_show_prints_the_log_of_an_earlier_attempt(failing):
+    failing.error(job := failing.submit("thread", way="exception"))
+    failing.client.redrive(job, args={"way": "write"})
+    failing.until("the second death", lambda: [run for run in failing.client.get(job).dead if run["redrives"]])
+    assert re.findall(r"shop: failing by (\w+)", failing.rota("show", job.id)) == ["exception", "write"]
 
 
 def test_on_dead_gets_the_log(failing):

@@ -70,7 +70,7 @@ def test_a_record_that_cannot_be_formatted_fails_no_run():
         log.info("NUL \0 and \ud800")
 
     assert messages(work) == [
-        "%d orders (cannot be formatted: TypeError)",
+        "%d orders (cannot be formatted with ('many',): TypeError)",
         "the message (cannot be formatted: ValueError)",
         "1 line is left out",
         "NUL \ufffd and ?",
@@ -94,6 +94,37 @@ def test_secrets_are_hidden_also_in_colours_in_long_lines_and_by_the_filters_of_
     found = messages(work)
     assert found[:2] == ["card CARD at postgresql://app:***@db", "token=***"]
     assert "HUNT" not in "".join(found)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "-----BEGIN RSA PRIVATE KEY-----\nHUNTER2\nHUNTER2==\n-----END RSA PRIVATE KEY-----",
+        "Cookie: sessionid=HUNTER2",
+        "mysql --password HUNTER2 shop",
+        "https://files/a?sv=1&sig=HUNTER2&X-Amz-Signature=HUNTER2",
+    ],
+)
+def test_other_usual_secrets_are_hidden(line):
+    (found,) = messages(lambda: log.info(line))
+    assert ("***" in found, "HUNTER2" in found) == (True, False)
+
+
+def test_a_line_is_not_kept_if_the_filters_of_all_handlers_drop_it():
+    def work():
+        log.handlers = [logging.Handler(), logging.Handler()]
+        for handler, word in zip(log.handlers, ("one", "two"), strict=True):
+            handler.emit = lambda _: None
+            handler.addFilter(lambda record, word=word: word not in record.msg)
+        for line in ("one", "two", "one and two"):
+            log.info(line)
+
+    assert messages(work) == ["one", "two"]
+
+
+def test_the_setting_holds_in_a_sandbox(monkeypatch):
+    monkeypatch.setenv("ROTA_ATTEMPT_LOG", "off")
+    assert messages(lambda: log.info("hello")) == []
 
 
 def test_a_line_has_its_exception_and_its_extra_values():

@@ -50,7 +50,8 @@ class LogBuffer:
         self._count = self._end = self._head = 0
         self._lock, self._depth = threading.RLock(), forks.depth
 
-    def add(self, at: float, level: str, logger: str, message: str) -> None:
+    def add(self, at: float, level: str, logger: str, message: str, *, open_end: bool = False) -> None:
+        """open_end: the line is not finished, so the next one replaces it."""
         size, data = self.size, self.data
         if self._depth != forks.depth:
             return
@@ -65,6 +66,9 @@ class LogBuffer:
                 last = bytes(data[end - size : end]).partition(b"\xff")[2]
                 data[self._head : (end := self._head + len(last))] = last
             data[end : end + len(line)] = line
+            if open_end:
+                self._end, self._count = end, self._count - 1
+                return
             self._end = end = end + len(line) - 1
             if not self._head or end < size // 3:
                 self._head = end

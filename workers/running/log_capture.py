@@ -1,18 +1,20 @@
 """Copies what a handler logs with `logging` into the log of its attempt.
 
 A project's set-up replaces handlers, and its loggers need not propagate. So this wraps `Logger.callHandlers`, which every record passes
-once a logger has accepted it. It reads the record after the project's handlers, whose filters may have removed secrets.
+once a logger has accepted it. It reads the record after the project's handlers, whose filters may have changed, replaced or dropped it.
 """
 
 from __future__ import annotations
 
 import logging
+import reprlib
 import sys
 import traceback
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache, wraps
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from rota.sched.handlers.context import CURRENT
 from rota.workers.attempts.log_buffer import LogBuffer
@@ -30,6 +32,8 @@ only: Attempt | None = None
 HANDLING: ContextVar[bool] = ContextVar("handling", default=False)
 """In that process: whether a record is with its handlers. What they print is no further line."""
 
+_filtered: WeakKeyDictionary[logging.LogRecord, list[Any]] = WeakKeyDictionary()
+"""The answers of the handlers whose filters have dropped or replaced a record."""
 _creating = forks.free_in_forks()
 _USUAL = frozenset(vars(logging.LogRecord("", 0, "", 0, "", None, None)))
 _REPEATS_THE_ERROR = frozenset({"celery.app.trace", "django.tasks", "django_tasks"})
@@ -61,12 +65,32 @@ def _wrap_logging() -> None:
         finally:
             if before:
                 HANDLING.reset(before)
-            try:  # noqa: SIM105 - `suppress` would add a quarter to the cost of a line
-                _add(attempt, record, extra)
+            try:
+                if kept := _after_filters(logger, record) if _filtered else record:
+                    _add(attempt, kept, extra)
             except Exception:  # noqa: BLE001, S110 - a record can contain anything, and must not fail a run
                 pass
 
+    @wraps(ask_filters := logging.Handler.filter)
+    def filter_and_note(handler: logging.Handler, record: logging.LogRecord) -> Any:
+        if not handler.filters:
+            return True
+        verdict = ask_filters(handler, record)
+        if verdict is not record and (not verdict or isinstance(verdict, logging.LogRecord)):
+            _filtered.setdefault(record, []).append(verdict)
+        return verdict
+
     logging.Logger.callHandlers = call_and_keep  # type: ignore[method-assign, assignment]
+    logging.Handler.filter = filter_and_note  # type: ignore[method-assign, assignment]
+
+
+def _after_filters(logger: logging.Logger | None, record: logging.LogRecord) -> logging.LogRecord | None:
+    """The record that a filter has put in this one's place, or else this one. None if the filters of all handlers have dropped it."""
+    verdicts, asked = _filtered.pop(record, []), 0
+    while logger is not None:
+        asked += sum(record.levelno >= handler.level for handler in logger.handlers)
+        logger = logger.parent if logger.propagate else None
+    return next(filter(None, verdicts), None if verdicts and len(verdicts) >= asked else record)
 
 
 def _add(attempt: Attempt, record: logging.LogRecord, extra: Collection[str]) -> None:
@@ -94,9 +118,8 @@ def _text(record: logging.LogRecord, extra: Collection[str]) -> str:
             f" {name}={value!r}" for name, value in fields.items() if name not in _NO_FIELDS and name[0] != "_"
         )
     except Exception as error:  # noqa: BLE001 - a user's __str__, or arguments that do not fit
-        text = (
-            f"{record.msg if type(record.msg) is str else 'the message'} (cannot be formatted: {type(error).__name__})"
-        )
+        given = f" with {reprlib.repr(record.args)}" if record.args else ""
+        text = f"{record.msg if type(record.msg) is str else 'the message'} (cannot be formatted{given}: {type(error).__name__})"
     with suppress(Exception):
         exception = sys.exception() if raised is True else raised[1] if isinstance(raised, tuple) else raised
         if exception is not None:

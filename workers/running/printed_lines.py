@@ -40,9 +40,16 @@ class _Splitter:
         *lines, self._rest = (self._rest + data).split(b"\n")
         if self._rest and (last or len(self._rest) > _LONGEST):
             lines, self._rest = [*lines, self._rest], b""
-        for line in lines if log else ():
-            text = line.rstrip(b"\r").rpartition(b"\r")[2]  # as a terminal shows a progress bar
-            log.add(time.time(), self._name, "", text.decode(errors="replace"))  # type: ignore[union-attr]
+        if log is not None:
+            for line in lines:
+                log.add(time.time(), self._name, "", _shown(line))
+            if self._rest:  # the process may be killed before it ends this line
+                log.add(time.time(), self._name, "", _shown(self._rest[-log.size >> 3 :]), open_end=True)
+
+
+def _shown(line: bytes) -> str:
+    """A line as a terminal shows it, which matters for progress bars."""
+    return line.rstrip(b"\r").rpartition(b"\r")[2].decode(errors="replace")
 
 
 def write_all(descriptor: int, data: bytes) -> None:
@@ -103,12 +110,13 @@ class Pipes:
 # In the process of the handler.
 
 
-class _Tee(io.RawIOBase):
+class _Tee(io.BufferedIOBase):
     """Writes to the worker's own stream, and to the log. To others, it gives the descriptor of the pipe."""
 
     def __init__(self, number: int) -> None:
         self.name, self._number, self._worker = f"<{_STREAMS[number]}>", number, os.dup(number)
         self._depth, self.splitter = forks.depth, _Splitter(_STREAMS[number])
+        self._unwritten: list[bytes] = []
 
     def writable(self) -> bool:
         return True
@@ -121,11 +129,17 @@ class _Tee(io.RawIOBase):
 
     def write(self, data: Any) -> int:
         data, forked = bytes(data), self._depth != forks.depth
-        write_all(self._number if forked else self._worker, data)
+        self._unwritten.append(data)
+        if b"\n" in data or len(data) + len(self._unwritten) > _LONGEST >> 4:
+            self.flush()
         attempt: Any = getattr(CURRENT.get(), "_attempt", log_capture.only)
         if attempt and not (attempt.over or forked or log_capture.HANDLING.get()):
             self.splitter.feed(attempt.log, data)
         return len(data)
+
+    def flush(self) -> None:
+        parts, self._unwritten = self._unwritten, []
+        write_all(self._worker if self._depth == forks.depth else self._number, b"".join(parts))
 
 
 _tees: list[tuple[io.TextIOWrapper, _Tee]] = []
@@ -138,7 +152,7 @@ def redirect(pipes: Sequence[Connection]) -> None:
     for (number, name), pipe in zip(_STREAMS.items(), pipes, strict=False):
         with pipe, suppress(OSError, AttributeError):  # the worker has no such stream
             former, tee = getattr(sys, name), _Tee(number)
-            stream = io.TextIOWrapper(io.BufferedWriter(tee), former.encoding, former.errors, line_buffering=True)
+            stream = io.TextIOWrapper(tee, former.encoding, former.errors, line_buffering=True, write_through=True)
             stream.mode = "w"  # type: ignore[misc]
             os.dup2(pipe.fileno(), number)
             setattr(sys, name, stream)
