@@ -328,7 +328,7 @@ class Sandbox:
             end, error = self._worker.end(attempt, value, error), attempt.error
         if end.dies:
             failure_log.log_death(attempt, end, error)
-        outcome = "dead" if end.dies else "succeeded" if end.kind == "completed" else end.kind
+        outcome: str = "dead" if end.dies else "succeeded" if end.kind == "completed" else end.kind
         outcome, error = ("sleep", None) if end.sleeps and outcome == "snooze" else (outcome, error)
         self.runs.append(self._ran(attempt.run, at, outcome, end, error))
         if fault == "delivered twice":

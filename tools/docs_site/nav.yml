@@ -37,6 +37,7 @@ nav:
           - docs/guides/dead-runs.md
           - docs/guides/backfill.md
           - docs/guides/needs.md
+          - docs/guides/steps.md
           - docs/guides/stores.md
           - docs/guides/postgres-alone.md
           - docs/guides/broker.md

@@ -101,7 +101,7 @@ class HandlerTransaction:
         if error is not None or self._attempt.step is None:
             return False
         close = (lambda error: run_awaited(self._close(error))) if self._async else self._close_now
-        self._attempt.close_block = close  # type: ignore[attr-defined]
+        self._attempt.close_block = close
         return True
 
     def _end_if_forked(self, error: BaseException | None) -> None:
@@ -215,7 +215,7 @@ class HandlerTransaction:
         self._takes_calls = False
         yield from self._write_pending()
         if attempt.step is not None:
-            settle = store.settle([end := attempt.step_end])  # type: ignore[attr-defined]
+            settle = store.settle([end := attempt.step_end])
         elif self._checkpoint is None and attempt.provisional is not None:
             end = attempt.end("succeeded")  # so its jobs are stored
             settle = store.commit_checkpoint(attempt.end("checkpoint", result=attempt.provisional(), waits=True))

@@ -55,6 +55,8 @@ T = TypeVar("T")
 class RunContext:
     """The context of an attempt. `rota.Context` documents its members."""
 
+    _own_steps: RunSteps | None = None
+
     def __init__(self, attempt: Attempt, pools: Pools, trust: Trust) -> None:
         run, timeout = attempt.run, attempt.timeout
         self._whole = attempt
@@ -77,9 +79,8 @@ class RunContext:
     @property
     def _steps(self) -> RunSteps:
         with TURN:
-            return vars(self).get("_own_steps") or vars(self).setdefault(
-                "_own_steps", RunSteps(self._whole, self._pools)
-            )  # type: ignore[no-any-return]
+            self._own_steps = self._own_steps or RunSteps(self._whole, self._pools)
+        return self._own_steps
 
     @property
     def scheduled_for(self) -> datetime:

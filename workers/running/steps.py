@@ -167,7 +167,7 @@ class Steps:
         if awaited:
             yield asyncio.sleep(0)  # the tasks of a `gather` may not have begun
         while self._busy:  # a step beside this wait would be cut off
-            yield asyncio.sleep(LOOK_SECONDS) if awaited else time.sleep(LOOK_SECONDS)
+            yield (asyncio.sleep if awaited else time.sleep)(LOOK_SECONDS)
         attempt.asleep = tuple(self._open)
         raise Suspend
 
