@@ -212,7 +212,9 @@ def result_of(run: str, outcome: str, reason: Any, result: Any, *, spoiled: bool
         lost = ResultLost(f"run {run} has succeeded, but {reason}")
         lost.run, lost.reason = run, reason
         raise lost
-    remedy = f"; `rota redrive {run}` runs it again" if outcome == "dead" and not spoiled else ""
+    remedy = (
+        f"; `rota explain {run}` says whether a redrive can run it again" if outcome == "dead" and not spoiled else ""
+    )
     error = RunFailed(f"run {run} did not succeed, its outcome is {outcome}: {reason}{remedy}")
     error.run, error.outcome, error.reason = run, outcome, reason
     raise error

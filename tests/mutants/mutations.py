@@ -574,7 +574,7 @@ MUTATIONS = (
                 WORKING,
                 "  from gone where outcome <> 'dead'\n",
                 "  from gone where outcome <> 'dead'\n  union all select {PAST}, clock_timestamp(), outcome, reason, errors,"
-                " result from gone where outcome = 'succeeded'\n",
+                " result, false from gone where outcome = 'succeeded'\n",
             ),
         ),
         (MACHINE,),

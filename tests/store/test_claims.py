@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, nullcontext
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -460,7 +460,7 @@ def test_of_transactions_that_commit_together_only_one_notifies(house, store_url
         other.execute(
             "select rota.notify_at_commit(floor(extract(epoch from now()) - n)::text) from generate_series(0, 10) n"
         )
-        other.execute("set constraints all immediate")
+        other.execute("set /* as the commit would */ constraints all immediate")
         second.commit()
         assert heard(ear, house) == []
         other.commit()
@@ -504,3 +504,18 @@ def test_a_transaction_that_is_prepared_sends_no_notification(house, store_url, 
             client.submit(call, needs=[call] if change == "needs" else None, connection=other)
     with pytest.raises(psycopg.NotSupportedError, match="prepared transactions are disabled"):
         other.tpc_prepare()
+
+
+@pytest.mark.parametrize(
+    "end", ["-- a comment\nprepare /* another */ transaction 'own'", "set constraints all immediate; commit"]
+)
+def test_set_constraints_does_not_notify_before_the_end(house, store_url, other, end):
+    house.submit()
+    with psycopg.connect(store_url, autocommit=True) as ear:
+        ear.execute(f"listen {WAKE_CHANNEL}")
+        other.execute("set constraints all immediate")
+        in_transaction(house, other)
+        other.execute("set constraints all immediate")
+        with nullcontext() if "commit" in end else pytest.raises(psycopg.OperationalError, match="are disabled"):
+            other.execute(end)
+        assert len(heard(ear, house)) == ("commit" in end)

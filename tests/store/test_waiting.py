@@ -64,7 +64,9 @@ async def test_the_async_client_waits_while_the_run_continues(house, monkeypatch
 
 def test_a_run_without_success_raises_its_outcome_and_reason(house, client):
     job = end(house, "dead", reason="no such customer")
-    with pytest.raises(RunFailed, match=f"dead: no such customer; `rota redrive {job}@.* runs it again") as failed:
+    with pytest.raises(
+        RunFailed, match=f"dead: no such customer; `rota explain {job}@.* a redrive can run it again"
+    ) as failed:
         client.wait(job)
     assert (failed.value.run[:36], failed.value.outcome, failed.value.reason) == (job, "dead", "no such customer")
     house.run(house.store.redrive(DeadFilter([]), Redrive("me")))
