@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import signal
 import tempfile
 import threading
@@ -44,6 +45,7 @@ from rota.sched.client.client import Client
 from rota.sched.handlers.context import CURRENT
 from rota.sched.handlers.hooks import enter
 from rota.sched.member.lifecycle import Interrupted, interrupt
+from rota.sched.member.settings import Settings
 from rota.sched.scheduler.simulated import SimulatedScheduler
 from rota.sched.store.shared_links import SharedLink
 from rota.sched.store.sql.sandbox_store import SandboxStore
@@ -51,7 +53,7 @@ from rota.sched.store.transaction import Steps, Transaction, transaction
 from rota.workers.attempts.attempt import Attempt
 from rota.workers.attempts.judge_attempt import judge
 from rota.workers.commits.connection_pools import Pools
-from rota.workers.running import failure_log
+from rota.workers.running import failure_log, log_capture
 from rota.workers.running.call_handler import StartVariables
 from rota.workers.running.context import RunContext
 from rota.workers.runtime import event_loop
@@ -189,6 +191,7 @@ class Sandbox:
         clients = default.Clients.of(self.client)
         self.async_client = clients.awaited
         """The asyncio version of `client`. It works in every event loop."""
+        log_capture.keep(Settings.from_env({}, attempt_log=os.environ.get("ROTA_ATTEMPT_LOG") or None).attempt_log)
         self._pools = Pools(self._store, 1)
         self._loop = event_loop.take()
         self._duties = SimulatedScheduler(self._own_client)
