@@ -16,6 +16,9 @@
     atransaction             the same in an async handler                             bare_transaction
     transaction_shared       an update of one of 50 rows in `ctx.transaction()`
     write_shared             the same with `ctx.write`                                transaction_shared
+    lines_off                a handler that logs ten lines, with ROTA_ATTEMPT_LOG=off
+    lines                    the same while attempts keep their logs                  lines_off
+    isolated_lines_off, isolated_lines: the same pair for an isolated handler
     bare_submit              one insert at a time, without Rota
     submit                   one `client.submit` at a time                            bare_submit
     bare_submit_in_transaction, submit_in_transaction: the same pair, each call in a transaction of the caller
@@ -45,6 +48,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING
+from unittest import mock
 
 import everyday_app
 import psycopg
@@ -139,7 +143,7 @@ def handled(  # noqa: PLR0913 - the ways in which shapes differ
     """Measure jobs of a handler. `draw` returns their arguments, and `verify` checks their effects."""
     warm_up, numbers = draw(WARM_UP), draw(jobs)
     failing = sum(n < 0 for n in numbers)
-    with fleet(bench, handler, worker, quiet=failing > 0) as (_, *pids):
+    with fleet(bench, handler, worker, quiet=failing > 0 or "lines" in handler) as (_, *pids):
         run_jobs(bench, "noop" if handler == "isolated" else handler, warm_up)
         bench.db.execute("delete from rota.history; delete from rota.dead")
         run_jobs(bench, handler, numbers)
@@ -149,6 +153,12 @@ def handled(  # noqa: PLR0913 - the ways in which shapes differ
     if verify:
         verify(bench, [*warm_up, *numbers])
     return {"per_s": jobs / seconds, "extra_attempts": repeated, "worker_peak_mb": peak}
+
+
+def logging_lines(bench: Bench, jobs: int, *, handler: str, size: str) -> Figures:
+    """Measure a handler that logs, with this size of each attempt's log. The workers format the lines, and write them to nowhere."""
+    with mock.patch.dict(bench.env, ROTA_ATTEMPT_LOG=size, ROTA_CONCURRENCY="2" if "isolated" in handler else "16"):
+        return handled(bench, jobs, handler=handler, verify=None)
 
 
 @contextmanager
@@ -283,6 +293,11 @@ def all_shapes(options: argparse.Namespace) -> dict[str, Shape]:
         "submit": Shape(submitted, few, "bare_submit"),
         "bare_submit_in_transaction": Shape(partial(submitted, bare=True, inside=True), few),
         "submit_in_transaction": Shape(partial(submitted, inside=True), few, "bare_submit_in_transaction"),
+        **{
+            f"{name}{end}": Shape(partial(logging_lines, handler=name, size=size), jobs, None if end else f"{name}_off")
+            for name, jobs in (("lines", many // 2), ("isolated_lines", 2 * few))
+            for end, size in (("_off", "off"), ("", "16kB"))
+        },
         "cron_stored": Shape(partial(fired, stored=options.stored), many, "cron"),
         "cron_herd": Shape(fired, 10 * many, "cron"),
         **(before if options.before else {}),

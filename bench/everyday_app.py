@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import logging
+
 from rota import App, Context, Each, Limit, Retry
 from sqlalchemy import text
 
 app, limited = App("everyday"), App("limited")
+log = logging.getLogger("everyday")
+log.setLevel(logging.INFO)
 INSERT = "insert into effect values (:n)"
 UPDATE = "update shared set total = total + 1 where id = :n"
 _INSERT, _UPDATE = text(INSERT), text(UPDATE)
@@ -34,6 +38,16 @@ def limit_tight(n: int) -> None:
 @app.handler(isolate="process")
 def isolated(n: int) -> None:
     """Do nothing, in a separate process."""
+
+
+@app.handler
+def lines(n: int) -> None:
+    """Log ten lines."""
+    for line in range(10):
+        log.info("job %s has reached line %s", n, line)
+
+
+app.handler(name="isolated_lines", isolate="process")(lines.function)
 
 
 @app.handler

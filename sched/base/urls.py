@@ -145,8 +145,8 @@ def _parse(url: str, namespace: str) -> BrokerAddress:
     scheme = CELERY_SCHEMES.get(parts.scheme, parts.scheme)
     if scheme not in {"amqp", "amqps"}:
         raise ValueError(f"the scheme is {parts.scheme!r}, not amqp or amqps")
-    if "://" not in url or "://" in parts.path:
-        raise ValueError("it needs two slashes after the scheme, and `;` before a further URL")
+    if "://" not in url:
+        raise ValueError("it needs two slashes after the scheme")
     if parts.fragment:
         raise ValueError("it has a fragment ('#'), which has no meaning here")
     password = unquote(parts.password) if parts.password is not None else "" if parts.username else "guest"

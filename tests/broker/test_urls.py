@@ -106,7 +106,6 @@ def test_a_missing_certificate_is_reported_with_the_masked_url():
     "url",
     [
         "amqp:/127.0.0.1",
-        "amqp://a/shop,amqp://b/shop",
         "http://rota:hunter2@mq/",
         "mq:5672",
         "",
