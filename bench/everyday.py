@@ -16,6 +16,7 @@
     atransaction             the same in an async handler                             bare_transaction
     transaction_shared       an update of one of 50 rows in `ctx.transaction()`
     write_shared             the same with `ctx.write`                                transaction_shared
+    steps                    ten steps with one `ctx.write` each, counted in steps    write
     lines_off                a handler that logs ten lines, with ROTA_ATTEMPT_LOG=off
     lines                    the same while attempts keep their logs                  lines_off
     isolated_lines_off, isolated_lines: the same pair for an isolated handler
@@ -153,6 +154,16 @@ def handled(  # noqa: PLR0913 - the ways in which shapes differ
     if verify:
         verify(bench, [*warm_up, *numbers])
     return {"per_s": jobs / seconds, "extra_attempts": repeated, "worker_peak_mb": peak}
+
+
+def stepped(bench: Bench, jobs: int) -> Figures:
+    """Measure steps, and not jobs."""
+
+    def verify(bench: Bench, numbers: Sequence[int]) -> None:
+        check_inserts(bench, [*numbers] * everyday_app.STEPS)
+
+    figures = handled(bench, jobs, handler="steps", verify=verify)
+    return figures | {"per_s": figures["per_s"] * everyday_app.STEPS}
 
 
 def logging_lines(bench: Bench, jobs: int, *, handler: str, size: str) -> Figures:
@@ -293,6 +304,7 @@ def all_shapes(options: argparse.Namespace) -> dict[str, Shape]:
         "submit": Shape(submitted, few, "bare_submit"),
         "bare_submit_in_transaction": Shape(partial(submitted, bare=True, inside=True), few),
         "submit_in_transaction": Shape(partial(submitted, inside=True), few, "bare_submit_in_transaction"),
+        "steps": Shape(stepped, few, "write"),
         **{
             f"{name}{end}": Shape(partial(logging_lines, handler=name, size=size), jobs, None if end else f"{name}_off")
             for name, jobs in (("lines", many // 2), ("isolated_lines", 2 * few))

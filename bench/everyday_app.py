@@ -10,6 +10,7 @@ from sqlalchemy import text
 app, limited = App("everyday"), App("limited")
 log = logging.getLogger("everyday")
 log.setLevel(logging.INFO)
+STEPS = 10
 INSERT = "insert into effect values (:n)"
 UPDATE = "update shared set total = total + 1 where id = :n"
 _INSERT, _UPDATE = text(INSERT), text(UPDATE)
@@ -54,6 +55,13 @@ app.handler(name="isolated_lines", isolate="process")(lines.function)
 def write(ctx: Context, n: int) -> None:
     """Insert a row with `ctx.write`."""
     ctx.write(INSERT, {"n": n})
+
+
+@app.handler
+def steps(ctx: Context, n: int) -> None:
+    """Insert a row in each step."""
+    for step in range(STEPS):
+        ctx.step(f"step {step}", write.function, ctx, n)
 
 
 @app.handler(retry=Retry(attempts=1))
