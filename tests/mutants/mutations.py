@@ -974,10 +974,10 @@ MUTATIONS = (
         (f"{CROSSINGS}[319]",),
     ),
     Mutation(
-        "crossing-replaced-job-is-retried",
+        "replaced-job-is-retried",
         0,
         (Edit("sched/store/common/on_conflict.py", "yield from store.note_replaced(former, job.id)", "pass"),),
-        (f"{CROSSINGS}[13864]",),
+        (CONFORMANCE + "test_a_replaced_job_ends_its_attempt_and_gets_no_other",),
     ),
     Mutation(
         "crossing-replacement-does-not-wait",

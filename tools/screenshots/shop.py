@@ -9,6 +9,7 @@ from rota import App, Context, Limit, Retry
 
 app = App("shop")
 log = logging.getLogger("shop.mail")
+log.setLevel(logging.INFO)
 
 
 @app.handler(queue="mail", retry=Retry(attempts=3, base="40m", cap="2h"))

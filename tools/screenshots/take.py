@@ -22,7 +22,7 @@ from shop import import_orders, report, send_invoice
 ROOT = Path(__file__).resolve().parents[2]
 SHOTS = {
     "now": ("/", False, 710),
-    "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 860),
+    "job": (f"/job?{urlencode({'id': 'invoice-17'})}", False, 750),
     "schedules": ("/schedules", True, 680),
     "dead": ("/dead", True, 530),
     "runs": ("/runs", False, 720),
@@ -105,7 +105,7 @@ def main() -> None:
     """Start the console, and open each screen."""
     with open_bench(name="screenshots") as bench:
         bench.env |= {"ROTA_APP": "shop:app", "PYTHONPATH": str(Path(__file__).parent)}
-        with bench.member("scheduler"), bench.member("worker"):
+        with bench.member("scheduler"), bench.member("worker", quiet=True):
             bench.wait("the worker", lambda: bench.value("select count(*) > 0 from rota.handler"))
             fill(bench)
             bench.wait("a failure", lambda: bench.value("select count(*) > 0 from rota.run where state = 'retrying'"))
