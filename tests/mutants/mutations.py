@@ -974,10 +974,10 @@ MUTATIONS = (
         (f"{CROSSINGS}[319]",),
     ),
     Mutation(
-        "replaced-job-is-retried",
+        "replaced-job-is-redriven",
         0,
         (Edit("sched/store/common/on_conflict.py", "yield from store.note_replaced(former, job.id)", "pass"),),
-        (CONFORMANCE + "test_a_replaced_job_ends_its_attempt_and_gets_no_other",),
+        (CONFORMANCE + "test_a_redrive_does_not_bring_a_replaced_job_back",),
     ),
     Mutation(
         "crossing-replacement-does-not-wait",
@@ -1323,7 +1323,7 @@ MUTATIONS = (
         "needs-overlooks-a-redrive",
         0,
         (Edit(WAITERS, "free -= yield from store.reopen(lenient)", "pass"),),
-        (ON_SQLITE + "test_regardless_runs_the_job_after_any_outcome_but_waits_for_a_redriven_member",),
+        (ON_SQLITE + "test_a_scheduler_notices_a_redrive_that_has_found_the_waiter_locked",),
     ),
     Mutation(
         "needs-takes-a-missing-member-for-a-success",

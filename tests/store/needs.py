@@ -196,6 +196,22 @@ def test_regardless_runs_the_job_after_any_outcome_but_waits_for_a_redriven_memb
         _ = c.result
 
 
+def test_a_scheduler_notices_a_redrive_that_has_found_the_waiter_locked(
+    batches: Batches, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    batches.submit("a", "b", regardless=True)
+    batches.start()
+    batches.end("a", "dead")
+    assert batches.start() == []
+    with monkeypatch.context() as locked:
+        locked.setattr("rota.sched.store.common.redrive.after_death", lambda *_: ())
+        batches.client.redrive(batches.id_of("a"))
+    batches.end("b")
+    assert batches.start() == ["a"]
+    batches.end("a")
+    assert batches.start() == ["last"]
+
+
 def test_regardless_runs_the_job_after_a_death_at_any_depth(batches: Batches) -> None:
     inner = Submission(_call("merge"), needs=[Submission(_call("part"), needs=[_call("a"), _call("b")])])
     last = batches.submit(inner, "c", regardless=True)
