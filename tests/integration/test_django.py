@@ -127,6 +127,16 @@ def test_a_run_works_after_the_server_has_closed_djangos_connection(shop):
         assert runs[2][0] != runs[1][0]
 
 
+def test_the_writes_of_the_orm_commit_with_their_step(shop):
+    shop.start("scheduler")
+    shop.start("worker")
+    with Client.open(shop.store) as client:
+        ids = client.wait(client.submit(Call("orders_in_steps", {}, "shop")), BOUND)
+    assert shop.db.execute("select id, shipped from django_shop_order order by id").fetchall() == [
+        (n, True) for n in ids
+    ]
+
+
 def test_a_coroutine_that_a_sync_handler_returns_gets_a_fresh_connection(shop):
     shop.start("scheduler")
     shop.start("worker")

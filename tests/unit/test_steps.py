@@ -116,6 +116,7 @@ async def later():
         (lambda ctx: [ctx.submit(other(ctx)), ctx.sleep("a", 1)], "each resume would do again"),
         (after_portion, "each resume would do again"),
         (in_block, "is open"),
+        (lambda ctx: ctx.step("a", ctx.result, 1), "which a resume skips"),
         (lambda ctx: ctx.step("a", object), "cannot be stored"),
         (lambda ctx: ctx.step("a", lambda: "x" * 1_100_000), "the limit is 1048576"),
         (lambda ctx: ctx.step("a", later), "await ctx.astep"),

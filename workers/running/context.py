@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from rota.sched.base.arguments import check_flags, quoted
 from rota.sched.base.errors import Refused, UsageError
 from rota.sched.base.storable import clean
+from rota.sched.handlers.exceptions import NoRetry
 from rota.sched.model.inheritance import INHERITANCE
 from rota.sched.model.job_graph import check_once
 from rota.sched.model.request import REASON_LIMIT, graph, new_job, new_jobs
@@ -218,6 +219,8 @@ class RunContext:
         return HandlerTransaction(self._attempt, self._pools, checkpoint, raw=raw)
 
     def result(self, value: Any) -> None:
+        if (step := self._attempt.step) is not None:
+            raise NoRetry(f"ctx.result is inside step {step!r}, which a resume skips: return the value from the step")
         results.check(self._attempt.handler.returns, value)
         self._attempt.result = (value,)
 

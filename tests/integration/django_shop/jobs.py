@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from asgiref.sync import sync_to_async
-from django.db import connection
-from rota import App, Retry
+from django.db import connection, transaction
+from rota import App, Context, Retry
+from rota.contrib.django import atomic
 
 from django_shop.models import Order
 
@@ -51,3 +53,21 @@ def fails() -> None:
 @app.handler(isolate="process")
 def in_process() -> int:
     return backend()
+
+
+@atomic
+def place_order(fails: bool) -> int:  # noqa: FBT001
+    order = Order.objects.create()
+    transaction.on_commit(lambda: Order.objects.filter(id=order.id).update(shipped=True))
+    if fails:
+        raise ValueError("out of stock")
+    return order.id
+
+
+@app.handler
+def orders_in_steps(ctx: Context) -> list[int]:
+    first = ctx.step("first", place_order, fails=False)
+    with suppress(ValueError):
+        ctx.step("failing", place_order, fails=True)
+    ctx.sleep("rest", 0.2)
+    return [first, ctx.step("second", place_order, fails=False)]
