@@ -49,7 +49,16 @@ COMMAND_QUEUE = "rota.commands"
 """The queue in which commands wait for a scheduler."""
 OLD_COMMAND_QUEUE = "rota.submit"
 """The queue in which commands waited before version 0.1.0. Schedulers empty and delete it (`sched/gateway/old_queue.py`)."""
-COMMANDS = ("job.submit", "job.cancel", "job.redrive", "job.update", "job.pause", "job.resume", "job.trigger")
+COMMANDS = (
+    "job.submit",
+    "job.cancel",
+    "job.redrive",
+    "job.update",
+    "job.pause",
+    "job.resume",
+    "job.trigger",
+    "job.signal",
+)
 """The routing keys of commands."""
 
 WORK_PREFIX = "rota.q."

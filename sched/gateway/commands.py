@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rota.sched.base.arguments import check_text
 from rota.sched.base.durations import instant
 from rota.sched.base.errors import Refused, RotaError, UsageError
-from rota.sched.base.ids import new_job_id
+from rota.sched.base.ids import new_job_id, split_run
 from rota.sched.base.sizes import body_limit
 from rota.sched.base.tracing import following, from_headers
 from rota.sched.broker.messages import DIRECT_REPLY, Outgoing
@@ -47,6 +47,8 @@ from rota.sched.model.job import Call
 from rota.sched.model.names import unambiguous
 from rota.sched.model.needs import check_size
 from rota.sched.model.request import Options, Submission, new_job
+from rota.sched.model.steps import NAME_LIMIT, check_name, new_signal
+from rota.sched.store.common.steps import keeping_steps, send_signal
 from rota.sched.timing.schedule import when_from_json
 
 if TYPE_CHECKING:
@@ -57,6 +59,7 @@ if TYPE_CHECKING:
     from rota.sched.model.dead import DeadFilter, DeadResult, Redrive
     from rota.sched.model.job import JobRef, NewJob
     from rota.sched.model.names import HandlerRow
+    from rota.sched.model.steps import NewSignal
     from rota.sched.store.protocol import Store
 
 REDRIVE_LIMIT = 1000
@@ -270,6 +273,25 @@ def _redrive(body: Mapping[str, Any], which: DeadFilter, how: Redrive, store: St
     return redriven((yield from redriving(store, which, how)))
 
 
+def _read_signal(body: dict[str, Any], delivery: Delivery, user: str) -> Command:
+    key = check_name(body["key"], "key") if "key" in body else delivery.properties.message_id
+    if not key:
+        raise UsageError(
+            "no idempotency key: set the message_id property, or key in the body, or a repeated message would signal twice"
+        )
+    check_text(key, "message_id", NAME_LIMIT)
+    scoped = f"{_scope(delivery, user)}/{key}"
+    if len(scoped) > NAME_LIMIT or scoped != scoped.strip():  # the store would refuse it
+        scoped = hashlib.sha256(scoped.encode()).hexdigest()
+    signal = new_signal(body["name"], body.get("value"), scoped, _by(delivery, user))
+    return partial(_signal, *split_run(body["id"]), signal, Sender(user, ["change"]))
+
+
+def _signal(job: str, tick: str | None, signal: NewSignal, sender: Sender, store: Store) -> Plan[dict[str, Any]]:
+    sent = yield send_signal(keeping_steps(store), job, tick, signal, sender)
+    return {"ok": True, "job_id": sent.job_id, "duplicate": sent.duplicate}
+
+
 _CHANGES: dict[str, type[Change[Any]]] = {
     "job.cancel": Cancel,
     "job.update": Update,
@@ -280,6 +302,7 @@ _CHANGES: dict[str, type[Change[Any]]] = {
 _READERS: dict[str, Callable[[dict[str, Any], Delivery, str], Command]] = {
     "job.submit": _read_submit,
     "job.redrive": _read_redrive,
+    "job.signal": _read_signal,
     **dict.fromkeys(_CHANGES, _read_change),
 }
 

@@ -26,6 +26,7 @@ COMMANDS: dict[str, dict[str, Any]] = {
     "job.update": {"id": MISSING_JOB, "set": {}, "when": None, "args": {}, "version": 1, "reason": "why", "run_now": False},
     "job.pause": {"id": MISSING_JOB, "reason": "why"},
     "job.trigger": {"id": MISSING_JOB, "reason": "why"},
+    "job.signal": {"id": MISSING_JOB, "name": "go", "value": 1, "key": None},
 }  # fmt: skip
 """Each command with all its fields. A field that is `None` is left out, unless it receives a hostile value."""
 WHENS: dict[str, dict[str, Any]] = {

@@ -86,6 +86,7 @@ CHANGES = [
     ("job.pause", {}),
     ("job.resume", {}),
     ("job.trigger", {}),
+    ("job.signal", {"name": "go"}),
     ("job.update", {"args": {"to": "mallory"}}),
     ("job.update", {"set": {"every": 5}, "version": 7}),
 ]

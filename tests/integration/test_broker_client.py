@@ -124,6 +124,18 @@ REQUESTS = [
 ]
 
 
+async def test_a_user_signals_its_own_job_once_for_each_key(store_url, broker_url, user):
+    async with scheduler(store_url, broker_url), client_of(user()) as client, client_of(user()) as other:
+        job = await client.submit(CALL, at(SOON))
+        sent = [await client.signal(job, "go", {"to": "Łódź"}, key=key) for key in ("k", "k", None)]
+        assert sent == [(job.id, False), (job.id, True), (job.id, False)]
+        with pytest.raises(Conflict):
+            await client.signal(job, "go", key="k")
+        with pytest.raises(NotFound):
+            await other.signal(job, "go")
+    assert rows(store_url, "select value from rota.signal") == [({"to": "Łódź"},)] * 2
+
+
 async def test_a_job_is_the_same_as_one_from_the_client_of_the_store(store_url, broker_url, user):
     columns = "select handler, queue, args, policy, schedule, scheduled_for, tenant from rota.job where id = %s"
     async with scheduler(store_url, broker_url), client_of(user()) as client:

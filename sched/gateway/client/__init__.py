@@ -24,6 +24,7 @@ from rota.sched.member.settings import Settings
 from rota.sched.model.edits import Cancelled
 from rota.sched.model.job import JobRef
 from rota.sched.model.policy import positive
+from rota.sched.model.steps import Signalled
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ _VARIABLES = ("ROTA_BROKER", "ROTA_BROKER_PASSWORD", "ROTA_NAMESPACE")
 
 
 class BrokerClient:
-    """An asyncio client that needs only RabbitMQ. It submits and cancels jobs, and follows events. `BrokerClient.open` creates one.
+    """An asyncio client that needs only RabbitMQ. It submits, signals and cancels jobs, and follows events. `BrokerClient.open` creates one.
 
     Tasks can share a client, but it belongs to one event loop at a time. If the connection breaks, the client opens another and sends
     its requests again, which never stores a job twice.
@@ -153,6 +154,27 @@ class BrokerClient:
         """
         answer = await self._send(requests.cancel(target, reason, running=running, members=members))
         return Cancelled(answer["job"], answer["runs"], answer["asked"], answer["running"])
+
+    async def signal(self, target: str | JobRef, name: str, value: Any = None, *, key: str | None = None) -> Signalled:
+        """Sends a signal to a job, which receives it with `ctx.wait_for`. Once this returns, a scheduler has stored the signal.
+
+        Args:
+            target: the result of `submit`, the job's full id or its name. For a schedule, name one of its runs, as `JOB@TIME`.
+            name: the name of the signal.
+            value: a JSON value of at most 1 MiB, which the wait returns.
+            key: an idempotency key. The job gets only one signal with this key from your user and application.
+
+        Raises:
+            UsageError: an argument is invalid.
+            NotFound: the job or the run does not exist, or the user may not change it.
+            Conflict: the key belongs to another signal of the job.
+            Refused: as for `Client.signal`, or the user lacks a permission in RabbitMQ.
+            Unreachable: RabbitMQ or the schedulers did not answer. If `unknown` is true, the signal may be stored, now or later. The
+                message says how to send it again safely.
+        """
+        answer = await self._send(requests.signal(target, name, value, key))
+        # Without a key, a duplicate can only be an earlier copy of this request.
+        return Signalled(answer["job_id"], answer["duplicate"] and key is not None)
 
     def events(
         self, *types: str, queue: str | None = None, handler: str | None = None, name: str | None = None

@@ -17,6 +17,7 @@ from rota.sched.model.names import split_handler
 from rota.sched.model.needs import check_size, listed
 from rota.sched.model.policy import OWN, given
 from rota.sched.model.request import Submission, new_job
+from rota.sched.model.steps import new_signal
 from rota.sched.timing.schedule import Once
 
 if TYPE_CHECKING:
@@ -154,6 +155,17 @@ def cancel(target: str | JobRef, reason: str | None, *, running: bool, members: 
     change = Cancel("", reason, running=running)
     body = given({"id": target, "reason": change.reason, "running": change.running, "members": members or None})
     return Request(new_job_id(), "job.cancel", body, "cancelled", "you can safely cancel it again")
+
+
+def signal(target: str | JobRef, name: str, value: Any, key: str | None) -> Request:
+    """Returns a `job.signal`. Raises UsageError if it is invalid."""
+    target = target.id if isinstance(target, JobRef) else target
+    check_text(target, "target", 200)
+    check_filled(target, "target")
+    new = new_signal(name, value, key, "")
+    body = {"id": target, "name": new.name, "value": json.loads(new.value), "key": new.key}
+    remedy = f"send the signal again only with key={new.key!r}, which never stores it twice"
+    return Request(new_job_id(), "job.signal", body, "signalled", remedy)
 
 
 def accepted(body: bytes) -> dict[str, Any]:
