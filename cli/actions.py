@@ -40,6 +40,7 @@ class Action(NamedTuple):
     says: what happens.
     inputs: the options that the user can give.
     scope: the options that come from the page with the button.
+    arguments: the inputs that are not options, and follow the job in this order. The first is required, and the button can fill it.
     """
 
     command: str
@@ -47,6 +48,7 @@ class Action(NamedTuple):
     says: str
     inputs: Sequence[Input] = (REASON,)
     scope: Sequence[str] = ()
+    arguments: Sequence[str] = ()
 
 
 _DEAD = (*RUN_FILTERS, "limit")
@@ -102,6 +104,20 @@ ACTIONS: dict[str, Action] = {
         ["version"],
     ),
     "redrive": Action("redrive", "Redrive", "These dead runs run again, with all their attempts.", [RATE], _DEAD),
+    "redrive-from": Action(
+        "redrive",
+        "Redrive from here",
+        "This dead run repeats this step and all later ones, including their writes. Their waits need new signals.",
+        (),
+        ["from-step"],
+    ),
+    "signal": Action(
+        "signal",
+        "Send signal",
+        "A wait for this signal ends, and returns the value. If the run does not wait for it yet, the store keeps it.",
+        [Input("name", "Signal"), Input("value", "Value", hint='JSON, such as true, 7 or "text"; empty for null')],
+        arguments=["name", "value"],
+    ),
     "discard": Action("discard", "Discard", "These dead runs move to history, and never run again.", scope=_DEAD),
     "redrive-members": Action(
         "redrive",
@@ -148,7 +164,7 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
     flags = {each.name for each in action.inputs if each.kind == "checkbox"}
     for name in () if targets else action.scope:
         check_filled(form.get(name), name)
-    for name in (*action.scope, *(each.name for each in action.inputs)):
+    for name in (*action.scope, *(each.name for each in action.inputs if each.name not in action.arguments)):
         value, before = form.get(name, ""), form.get(f"was:{name}", "")
         if value.strip() == before.strip():
             continue
@@ -156,7 +172,10 @@ def command(action: Action, form: Mapping[str, str]) -> list[str]:
             default = ", or none for the default" if name in {"tz", "misfire", "overlap"} else ""
             raise UsageError(f"the field {name} is empty: give a value{default}")
         words.append(f"--{name}" if name in flags else option(name, value))
+    if action.arguments and not form.get(action.arguments[0], "").strip():
+        raise UsageError(f"the field {action.arguments[0]} is empty: give a value")
     if targets:
+        targets += filter(None, (form.get(name, "").strip() for name in action.arguments))
         words += ["--", *targets] if any(each.startswith("-") for each in targets) else targets
     elif not any(form.get(name) for name in action.scope if name != "limit"):
         raise UsageError(f"{action.title} what? The request names no job, run or queue")

@@ -46,7 +46,7 @@ AFTER_CTRL_C = {
     **dict.fromkeys(("limits set", "limits unset", "limits pause", "limits resume"), "`rota limits list` shows it"),
     **dict.fromkeys(("access allow", "access revoke"), "`rota access list` shows it"),
     **dict.fromkeys(("parked replay", "parked drop"), "`rota parked list` shows what is left"),
-    **dict.fromkeys(("update", "trigger", "retry"), "check the job with `rota show` before you try again"),
+    **dict.fromkeys(("update", "trigger", "retry", "signal"), "check the job with `rota show` before you try again"),
 }
 """The remedy for each command that changes something. Commands that know more about their progress report that themselves."""
 UNKNOWN = "It is unknown whether the change was stored"

@@ -64,7 +64,8 @@ def _each(targets: Iterable[str], do: Callable[[str], tuple[dict[str, Any], str]
         "members": flag("--members", "Also cancel the jobs that the named jobs need, and theirs."),
         **OF_LIVE_RUNS,
         "state": text(
-            "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying or held.", "STATE"
+            "Only jobs that are scheduled or paused, or runs that are waiting, running, retrying, sleeping or held.",
+            "STATE",
         ),
         "everything": flag("--all", "Select all jobs and live runs, instead of ids or filters."),
         "limit": count("The most jobs and runs to cancel. Default: all that match."),

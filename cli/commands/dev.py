@@ -300,7 +300,7 @@ In Python, use Client.open("{store.masked_url}")
 
 
 async def _show(client: AsyncClient) -> None:
-    """Prints runs as they end or fail."""
+    """Prints runs as they end, fail or fall asleep."""
     start = since = (await client.status()).now
     seen: set[tuple[str, ...]] = set()
     while True:
@@ -312,6 +312,7 @@ async def _show(client: AsyncClient) -> None:
                 client.runs(history=True, **ended),
                 client.dead(**ended),
                 client.runs(state="retrying", limit=SHOWN),
+                client.runs(state="sleeping", limit=SHOWN),
             ):
                 rows += [dict(row) async for row in found]
         ends = {(_time(row), row["job_id"], row["scheduled_for"]): row for row in rows if _time(row) >= start}
@@ -338,6 +339,8 @@ def _line(row: Row) -> str:
     waits = "waits" if error.get("interruption") else "failed, and will be retried"
     outcome = row.get("outcome") or ("dead" if "died_at" in row else waits)
     why = row.get("reason") or (f"{error.get('type')}: {error.get('message')}" if outcome.startswith("failed") else "")
+    if row.get("state") == "sleeping":
+        outcome, why = "sleeping", error.get("message", "")
     why = str(why).partition("\n")[0]
     return f"{_time(row)[11:19]}  {handler_text(row)}({call_text(row)})  {outcome}{f': {why}' if why else ''}"
 

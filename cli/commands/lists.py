@@ -46,7 +46,7 @@ def jobs(client: Client, limit: int | None, *, schedules: bool, **which: Any) ->
     options={
         **OF_RUNS,
         **LIMIT,
-        "state": text("Only runs in this state: waiting, running, retrying or held, or an outcome.", "STATE"),
+        "state": text("Only runs in this state: waiting, running, retrying, sleeping or held, or an outcome.", "STATE"),
         "history": flag("--history", "List ended runs instead of live ones."),
     },
 )

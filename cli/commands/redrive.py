@@ -52,6 +52,7 @@ WHICH = {
 @command(
     "rota redrive 0199c1d2-7b31-7c0e@2026-11-30T02:00:00.000000Z",
     "rota redrive invoice-7",
+    "rota redrive refund-7 --from-step pay",
     "rota redrive --members-of report-7",
     "rota redrive --handler send_invoice --error timeout --since 2h --rate 10/s",
     "rota redrive --all --max-redrives 3 --dry-run",
@@ -60,6 +61,7 @@ WHICH = {
         **RATE,
         "args": text("All new arguments for the runs, as a JSON object.", "JSON", callback=json_object),
         "set_arg": NEW_ARG,
+        "from_step": text("Repeat this step and all later ones. Default: continue after the last step.", "NAME"),
     },
 )
 def redrive(
@@ -70,9 +72,9 @@ def redrive(
     Name the runs, or select them with filters. The runs get all their attempts again, and keep their recorded errors.
     """
     pairs = split_pairs(which.pop("set_arg") or (), "--set-arg")
-    which = keywords(which)
+    from_step, which = which.pop("from_step"), keywords(which)
     some = new_values(pairs, _stored_args(client, runs or [], which)) if pairs else None
-    which |= {"args": args, "set_arg": some, "per_second": rate}
+    which |= {"args": args, "set_arg": some, "per_second": rate, "from_step": from_step}
     _carry_out(client.redrive, "redriven", runs or [], **which)
 
 

@@ -28,7 +28,8 @@ Target = Annotated[
 def show(client: Client, job: Target) -> None:
     """Show a job with all its runs.
 
-    This includes what it waits for, its next run, its live and dead runs, and its history. JOB@TIME shows only that run.
+    This includes what it waits for, its next run, its live and dead runs, and its history, with their steps and signals.
+    JOB@TIME shows only that run.
     """
     view = client.get(job)
     handlers = client.run(client.store.handlers([run["handler"] for run in view.runs]))

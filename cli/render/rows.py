@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 from rota.cli.render import output
 from rota.cli.render.output import brief
+from rota.cli.render.steps import left_out, signal_lines, step_lines, steps_of
 from rota.sched.base.durations import count_text, seconds_between, size_text
 from rota.sched.base.ids import short
 from rota.sched.client.explain.needs import waits_text
+from rota.sched.client.explain.reasons import is_sleep
 from rota.sched.model.celery_tasks import handler_text, shown_args, task_of
 from rota.sched.model.edits import change_text
 from rota.sched.model.limits.held import is_paused
@@ -82,6 +84,8 @@ def reason(run: Row) -> str:
     if run.get("reason") or run.get("outcome") == "succeeded":
         return str(run["reason"] or "")
     match run.get("errors"):
+        case [*_, last] if is_sleep(last):
+            return str(last["message"]) if run.get("state") == "sleeping" else ""
         case [*_, {"type": kind, "message": message}]:
             return f"{kind}: {message}"
     return ""
@@ -166,7 +170,7 @@ _NOTES = {
 
 
 def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterable[Reason]) -> Iterator[str | Text]:
-    """Describes a job: why it waits, its next run, its live and dead runs, and its history.
+    """Describes a job: why it waits, its next run, its live and dead runs, its history, and its signals.
 
     The latest error has its traceback, and its run has its logs.
     """
@@ -183,13 +187,14 @@ def job_lines(view: JobView, handlers: Mapping[str, HandlerRow], reasons: Iterab
     if view.job:
         yield from _future(view, view.job)
     for run in view.runs:
-        yield from _run(
-            "run", run, run["state"], _live(run, handlers.get(run["handler"])), whole=whole, trace=run is failed
-        )
+        more = [*_live(run, handlers.get(run["handler"])), *step_lines(steps_of(view, run))]
+        yield from _run("run", run, run["state"], more, whole=whole, trace=run is failed)
     for run in view.dead:
-        yield from _run("dead", run, "dead", whole=whole, trace=run is failed)
+        yield from _run("dead", run, "dead", step_lines(steps_of(view, run)), whole=whole, trace=run is failed)
     for run in view.history:
-        yield from _run("past", run, run["outcome"], whole=whole, trace=run is failed)
+        yield from _run("past", run, run["outcome"], step_lines(steps_of(view, run)), whole=whole, trace=run is failed)
+    yield from signal_lines(view)
+    yield from left_out(view)
 
 
 def _future(view: JobView, job: Row) -> Iterator[str]:
@@ -211,11 +216,12 @@ def _future(view: JobView, job: Row) -> Iterator[str]:
         yield f"  {change_text(change)}"
 
 
-def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: bool, trace: bool) -> Iterator[str]:
+def _run(title: str, run: Row, state: str, more: Iterable[str], *, whole: bool, trace: bool) -> Iterator[str]:
     """Describes a run. With `whole`, also its arguments. With `trace`, also its logs, and the traceback of its latest error."""
     key, ended = output.run_id(run["job_id"], run["scheduled_for"]), run.get("ended_at") or run.get("died_at")
     took = f", took {output.duration(seconds_between(run['begun_at'], ended))}" if ended and run["begun_at"] else ""
-    yield f"{title} {key}: {state}, attempt {run['attempt']}{took}, {run['handler']} on {run['queue']}"
+    attempt = "" if state == "sleeping" else f", attempt {run['attempt']}"
+    yield f"{title} {key}: {state}{attempt}{took}, {run['handler']} on {run['queue']}"
     if why := reason(run):
         yield f"  {why}"
     if whole:
@@ -230,7 +236,7 @@ def _run(title: str, run: Row, state: str, more: Iterable[str] = (), *, whole: b
     for redrive in run["lineage"] or []:
         at = output.when(redrive["at"])
         yield f"  redriven at {at} by {redrive['by']}, after {redrive['attempts']} attempts: {redrive['reason']}"
-    errors = run["errors"] or []
+    errors = [error for error in run["errors"] or [] if not is_sleep(error)]  # the steps list each wait
     for error in errors:
         after = ", after its commit" if error.get("after_commit") else ""
         yield f"  attempt {error.get('attempt')}{after}: {error.get('type')}: {error.get('message')}"
@@ -263,7 +269,7 @@ def _live(run: Row, handler: HandlerRow | None) -> Iterator[str]:
         yield f"  held by limit {waits['limit']} since {output.when(run['due_at'])}: {waits['why']}{more}"
     values = {
         **run,
-        "retry_at": None if running else run["retry_at"],
+        "retry_at": None if running or run["state"] == "sleeping" else run["retry_at"],
         "missed": "too many to count" if run["missed"] is None else run["missed"],
         "checkpoint": None if run["checkpoint"] is None else brief(run["checkpoint"]),
     }

@@ -88,7 +88,8 @@ def _totals(view: StatusView, rates: Rates | None) -> Iterable[Text]:
 
     yield _line("jobs", {name: about(f"jobs.{name}", view.jobs[name]) for name in ("scheduled", "due", "paused")})
     parked = {"parked": view.parked} if view.parked else {}
-    yield _line("runs", {**view.runs, "dead": about("dead", view.dead), **parked})
+    runs = {state: about(f"runs.{state}", n) for state, n in view.runs.items()}
+    yield _line("runs", {**runs, "dead": about("dead", view.dead), **parked})
     rare = {"superseded": sum(view.superseded.values()), "republished": sum(view.republished.values())}
     ended = {name: n for name, n in {**view.ended, **rare}.items() if n or name in ALWAYS}
     yield _line("today", {**ended, "retries": view.returned.get("retry", 0)})

@@ -55,7 +55,8 @@ async def ask(desk: Desk, query: Query) -> Context:
     if len(names) < len(action.inputs) and query.get("id") and (await desk.client.get(query["id"])).needs:
         names.add("members")
     if action.command != "update":
-        return _page(action, fields | {each.name: each.value for each in action.inputs if each.name in names})
+        fields |= {each.name: each.value for each in action.inputs if each.name in names}
+        return _page(action, fields | {name: query[name] for name in action.arguments[:1] if name in query})
     version, values = await _current(desk, query.get("id", ""))
     if "args" not in values:
         action = action._replace(says=f"{action.says} To change an argument of this task, use `rota update --arg`.")

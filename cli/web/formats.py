@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from cron_descriptor import Options, get_description
 from markupsafe import Markup
-from rota.cli.render import output, rows
+from rota.cli.render import output, rows, steps
 from rota.sched.base.durations import count_text, duration_text, rough_text, seconds_between
 from rota.sched.base.ids import short
 from rota.sched.base.sizes import LARGE
@@ -19,7 +19,8 @@ from rota.sched.model.edits import change_text
 from rota.sched.model.expect import overdue_text
 from rota.sched.model.limits.held import is_paused
 from rota.sched.model.needs import is_waiting
-from rota.sched.model.states import STATES
+from rota.sched.model.states import LISTED_STATES
+from rota.sched.model.steps import SHOWN_BYTES
 from rota.sched.store.views import JOB_STATES, Filter
 from rota.sched.timing.zones import zone
 
@@ -202,11 +203,16 @@ _ALL: dict[str, Callable[..., Any]] = {
     "schedule": schedule,
     "sentence": sentence,
     "short": short,
+    "signal_fate": steps.signal_fate,
+    "signal_value": lambda signal: steps.signal_value(signal, SHOWN_BYTES),
     "state": state,
+    "step_text": lambda step: steps.step_text(step, SHOWN_BYTES),
+    "step_took": steps.step_took,
     "target": target,
     "task": task_of,
     "took": took,
     "waiting": lambda job: is_waiting(job["policy"]),
+    "wakes_at": steps.wakes_at,
 }
 FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 """The filters of the templates."""
@@ -214,7 +220,7 @@ FILTERS = {name: _tolerant(each) for name, each in _ALL.items()}
 
 # Finds what names a job or run in a list: its handler, its arguments, and its name or key.
 
-_KINDS: dict[str, RowKind] = {**dict.fromkeys(JOB_STATES, "job"), **dict.fromkeys(STATES, "run"), "dead": "dead"}
+_KINDS: dict[str, RowKind] = {**dict.fromkeys(JOB_STATES, "job"), **dict.fromkeys(LISTED_STATES, "run"), "dead": "dead"}
 
 
 async def described(client: AsyncClient, rows: Sequence[Any]) -> list[Row]:

@@ -8,10 +8,12 @@ from datetime import datetime, timedelta
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from rota.cli.render.steps import left_out, steps_of, wakes_at
 from rota.cli.web.batches import batch
-from rota.cli.web.formats import described, duration
+from rota.cli.web.formats import described, duration, run_id
 from rota.sched.base.durations import rfc3339, seconds_between
 from rota.sched.base.errors import NotFound, Refused, UsageError
+from rota.sched.client.explain.reasons import is_sleep
 from rota.sched.model.backfill import PORTION, UNKNOWN, passed_ticks, times_since
 from rota.sched.model.declared_schedules import stored_schedule
 
@@ -20,7 +22,7 @@ if TYPE_CHECKING:
 
     from rota.cli.web.connections import Desk, Reader
     from rota.sched.model.backfill import Gap
-    from rota.sched.store.views import Row
+    from rota.sched.store.views import JobView, Row
     from rota.sched.timing.schedule import Schedule
 
 
@@ -88,12 +90,28 @@ async def job(desk: Desk, query: Mapping[str, str]) -> dict[str, Any]:
         "view": view,
         "named": next(iter(await described(client, [view.job] if view.job else runs[:1])), None),
         "reasons": reasons,
-        "runs": [(run, timeline(run)) for run in runs],
+        "runs": [(run, timeline(run, steps_of(view, run)), steps_of(view, run)) for run in runs],
+        "left_out": left_out(view),
+        **_signalling(view),
         "batch": await batch(client, view),
         "gaps": None if "@" in target else await gaps(client, view.job, status.now),
         "target": target,
         "command": shlex.join(["rota", "show", target]),
     }
+
+
+_CLAIMED = "a scheduler took it and published its message"
+
+
+def _signalling(view: JobView) -> dict[str, str]:
+    """The run to which the page offers to send a signal, and the signal that it awaits.
+
+    This is the only live or dead run of the page, if it has steps. Among several runs, the user first opens one.
+    """
+    runs = [*view.runs, *view.dead]
+    steps = steps_of(view, runs[0]) if len(runs) == 1 else []
+    awaited = (name for step in steps if not step["ended_at"] for name in step["signals"] or ())
+    return {"receiver": run_id(runs[0]) if steps else "", "awaited": next(awaited, "")}
 
 
 class Moment(NamedTuple):
@@ -104,19 +122,25 @@ class Moment(NamedTuple):
     bad: bool = False
 
 
-def timeline(run: Row) -> list[tuple[Moment, str]]:
+def timeline(run: Row, steps: Sequence[Row] = ()) -> list[tuple[Moment, str]]:
     """The events of a run in their order, each with the time since the run was due."""
     attempt, owner = run["attempt"], run["owner"]
-    found = [Moment(run["due_at"], "due")]
+    slept = any(map(is_sleep, run["errors"] or []))
+    # A sleep moves the due time and the claim to its end. A step can move the due time, too.
+    moved = slept or bool(steps and run["begun_at"] and run["due_at"] > run["begun_at"])
+    origin = run["scheduled_for"] if moved else run["due_at"]
+    found = [Moment(origin, "scheduled" if moved else "due")]
     if run.get("backfill"):
-        found.append(Moment(run["due_at"], run["backfill"]))
-    if run["claimed_at"]:
-        found.append(Moment(run["claimed_at"], "a scheduler took it and published its message"))
+        found.append(Moment(origin, run["backfill"]))
+    if slept:
+        found += _wake(run)
+    elif run["claimed_at"]:
+        found.append(Moment(run["claimed_at"], _CLAIMED))
     if run["begun_at"]:
         where = f" on worker {owner}" if owner else ""
         which = (
             "the latest attempt"
-            if not attempt or run.get("state") in {"waiting", "held", "retrying"}
+            if slept or not attempt or run.get("state") in {"waiting", "held", "retrying"}
             else f"attempt {attempt}"
         )
         found.append(Moment(run["begun_at"], f"{which} began{where}"))  # a snooze gives its number back
@@ -124,16 +148,28 @@ def timeline(run: Row) -> list[tuple[Moment, str]]:
         ""  # the store reads its clock twice, so an error can have a later time than the end or retry that it causes
     )
     for error in run["errors"] or []:
-        if isinstance(error, dict) and error.get("at"):
+        if is_sleep(error):
+            found.append(Moment(error["at"], f"fell asleep: {error['message']}"))
+        elif isinstance(error, dict) and error.get("at"):
             failed, what = error["at"], "" if error.get("interruption") else f"{error.get('type')}: "
             found.append(Moment(failed, f"attempt {error.get('attempt')}: {what}{error.get('message')}", bad=True))
-    if run.get("retry_at"):
+    if run.get("retry_at") and run.get("state") != "sleeping":
         found.append(Moment(max(run["retry_at"], failed), "the next attempt starts"))
     if end := run.get("ended_at") or run.get("died_at"):
         outcome = run.get("outcome", "dead")
         found.append(Moment(end if outcome == "succeeded" else max(end, failed), outcome, bad=outcome == "dead"))
     found.sort(key=lambda each: each.at)
-    return [(each, _after(seconds_between(run["due_at"], each.at))) for each in found]
+    return [(each, _after(seconds_between(origin, each.at))) for each in found]
+
+
+def _wake(run: Row) -> list[Moment]:
+    """The end of a run's latest sleep. A run that was cancelled in its sleep still has the time at which it would have woken."""
+    if run.get("state") == "sleeping":
+        return [Moment(at, "the wait ends")] if (at := wakes_at(run)) else []
+    end, claimed = run.get("ended_at") or run.get("died_at"), run["claimed_at"]
+    if not claimed or (end and claimed > end):
+        return []
+    return [*[Moment(run["due_at"], "due again")] * (run["due_at"] <= claimed), Moment(claimed, _CLAIMED)]
 
 
 def _after(span: float) -> str:

@@ -9,7 +9,7 @@ from rota.cli.web.filters import filled, keywords, limit_of, searched
 from rota.cli.web.formats import described, kind, plain, target
 from rota.sched.base.errors import UsageError
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
-from rota.sched.model.states import OUTCOMES, STATES
+from rota.sched.model.states import LISTED_STATES, OUTCOMES
 from rota.sched.store.views import JOB_STATES, RECENT
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class List(NamedTuple):
 
 
 LISTS = {
-    "live": List("run", lambda client: client.runs, "rota runs", STATES, LIVE_FILTERS, ("retry", "cancel")),
+    "live": List("run", lambda client: client.runs, "rota runs", LISTED_STATES, LIVE_FILTERS, ("retry", "cancel")),
     "ended": List(
         "history",
         lambda client: partial(client.runs, history=True),
@@ -71,7 +71,8 @@ async def runs(desk: Desk, query: Query) -> Context:
     rows = await described(client, rows)
     covered = f"the runs that ended since {plain(since)}" if since else f"the latest {RECENT:,}"
     shown: Context = {"rows": rows, "list": name, "lists": list(LISTS), "states": of.states, "covered": covered}
-    shown |= {"kind": of.kind, "offered": of.actions, "matching": filled(query, ["state", *of.filters])}
+    offered = [each for each in of.actions if each != "retry" or query.get("state") != "sleeping"]
+    shown |= {"kind": of.kind, "offered": offered, "matching": filled(query, ["state", *of.filters])}
     return shown | searched(of.command, query, of.filters, "state")
 
 

@@ -31,6 +31,8 @@ from rota.sched.model.access import Right
 from rota.sched.model.attempts import End
 from rota.sched.model.filters import JOB_FILTERS, LIVE_FILTERS, RUN_FILTERS
 from rota.sched.model.names import HandlerRow
+from rota.sched.model.steps import Wait
+from rota.sched.store.common.steps import decide
 from rota.sched.store.sql import tables
 from rota.sched.store.transaction import Query, transaction
 from rota.sched.timing.schedule import Once
@@ -69,13 +71,15 @@ def as_backfilled(store, job, why):
         yield Query(tables.run.update().where(tables.run.c.job_id == job).values(backfill=why))
 
 
-def end(house, kind, text, reason=None, backfill=None, **fields):
+def end(house, kind, text, reason=None, backfill=None, awaits=None, **fields):
     """Submits a job, and ends its first attempt with an error. Returns its id."""
     job = house.job(**fields)
     house.submit(job)
     (run,) = house.begin(house.join("worker"), *house.claim(house.join()))
     if backfill:
         house.run(as_backfilled(house.store, job.id, backfill))
+    if awaits:
+        house.run(decide(house.store, run.key, run.fence, Wait("wait", 0, [awaits], None)))
     error = json.dumps({"attempt": 1, "type": "OSError", "message": text}, ensure_ascii=False)
     house.run(house.store.settle([End(run.key, run.fence, kind, reason or text, error=error, seconds=3600)]))
     return job.id
@@ -100,6 +104,7 @@ class Sides:
         schedule = house.job(when=every("1d", start="2099-01-01T00:00:00Z"), name=f"{side}_name", **fields)
         house.submit(schedule)
         fields["backfill"] = "backfilled by ann" if side == "left" else None
+        fields["awaits"] = f"{side} signal"
         ends = {"live": "retry", "ended": "cancelled", "dead": "dead"}
         return {"job": schedule.id} | {kind: end(house, how, f"{side} 7", **fields) for kind, how in ends.items()}
 
@@ -112,6 +117,7 @@ class Sides:
             "since": self.between,
             "until": self.between,
             "backfilled": True,
+            "awaits": "left signal",
         }
         assert name in values, f"let the sides differ in {name}"
         return {name: values[name]}, "right" if name == "since" else "left"

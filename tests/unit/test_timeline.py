@@ -2,6 +2,7 @@
 
 import pytest
 from rota.cli.web.job_screen import timeline
+from rota.sched.model.steps import FOREVER
 
 
 def at(microseconds):
@@ -28,3 +29,35 @@ def test_an_error_comes_before_what_it_causes_although_the_store_stamps_it_later
 
 def test_an_error_after_a_success_stays_after_it():
     assert last_two(ended_at=at(8), outcome="succeeded") == ["succeeded", "attempt 1: OSError: no"]
+
+
+def after_sleep(**run):
+    sleep = {"attempt": 1, "type": "Sleep", "message": "its handler sleeps", "interruption": True, "at": at(3)}
+    run = {"attempt": 0, "owner": None, "scheduled_for": at(1), "begun_at": at(2), "errors": [sleep]} | run
+    moments = [moment for moment, _ in timeline(run)]
+    assert not any(moment.bad for moment in moments)
+    return [moment.text.split(":")[0] for moment in moments]
+
+
+@pytest.mark.parametrize(
+    ("wake", "more", "last"),
+    [
+        (at(9), {"state": "sleeping", "retry_at": at(9)}, ["the wait ends"]),
+        (FOREVER, {"state": "sleeping", "retry_at": FOREVER}, []),
+        (FOREVER, {"outcome": "cancelled", "ended_at": at(5)}, ["cancelled"]),
+    ],
+)
+def test_the_end_of_a_sleep_is_neither_a_due_time_nor_a_claim(wake, more, last):
+    found = after_sleep(due_at=wake, claimed_at=wake, **more)
+    assert found == ["scheduled", "the latest attempt began", "fell asleep", *last]
+
+
+def test_a_run_that_has_woken_is_due_again():
+    found = after_sleep(due_at=at(5), claimed_at=at(6), begun_at=at(7), ended_at=at(8), outcome="succeeded")
+    assert [*found[:3], *found[4:]] == [
+        "scheduled",
+        "fell asleep",
+        "due again",
+        "the latest attempt began",
+        "succeeded",
+    ]

@@ -153,7 +153,7 @@ def _of_members(store: Store, view: JobView, status: StatusView) -> Plan[list[Re
     found = []
     for first in view.needs["open"] if view.needs else ():
         with suppress(NotFound):
-            member = yield from _judged(store, (yield store.show((yield _follow(store, first)), None, 1)))
+            member = yield from _judged(store, (yield from showing(store, (yield _follow(store, first)), None, 1)))
             found.append(of_member(view, member.id, explain(member, status, member.id)[0]))
     return found
 

@@ -10,6 +10,7 @@ from rota.sched.base.shell import argument, word
 from rota.sched.base.stalls import CONNECTION_LIMIT
 from rota.sched.client.explain.reasons import (
     Reason,
+    is_sleep,
     missing_members,
     queue_of,
     queue_paused,
@@ -153,6 +154,7 @@ def _sleeping(run: Row, status: StatusView, steps: Sequence[Row]) -> list[Reason
         until = f"until {time_text(wait['until'])}" if wait["until"] else "without a timeout"
         if signals := wait["signals"]:
             text = f"{run_text(run)} waits for signal {' or '.join(map(repr, signals))}, {until}."
+            text += " To send a value other than null, add it to the command as JSON, such as true."
             found.append(Reason("waits_for_signal", text, f"rota signal {run_id(run)} {argument(signals[0])}"))
         elif wait["until"] > status.now:
             found.append(Reason("sleeping", f"{run_text(run)} sleeps in step {wait['step_name']!r}, {until}."))
@@ -230,6 +232,8 @@ def _interrupted(run: Row) -> str:
     last = _last_error(run)
     if run.get("backfill") and not last:
         return f" It was {run['backfill']}."
+    if is_sleep(last):
+        return " It continues after a sleep or a wait."
     return f" It starts again, because {last['message']}." if last.get("interruption") else ""
 
 

@@ -70,6 +70,11 @@ def trouble(status: StatusView) -> Iterator[Reason]:
             yield Reason(code, f"{meaning[0].upper()}{meaning[1:]}: {advice}.", "rota doctor")
 
 
+def is_sleep(entry: object) -> bool:
+    """Whether an entry among the errors of a run only records that the run fell asleep."""
+    return isinstance(entry, dict) and entry.get("type") == "Sleep" and bool(entry.get("interruption"))
+
+
 # Words.
 
 

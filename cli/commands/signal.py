@@ -1,0 +1,56 @@
+"""`rota signal` sends a signal to a job."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rota.cli.common import command
+from rota.cli.options import argument, text
+from rota.cli.render import output
+from rota.sched.base.errors import UsageError
+from rota.sched.base.shell import word
+
+if TYPE_CHECKING:
+    from rota.sched.client.client import Client
+
+
+@command(
+    "rota signal refund-7 approved true",
+    """rota signal refund-7 approved '{"by": "ann"}' --key approval-7""",
+    "rota signal nightly-refresh@2026-11-30T02:00:00Z continue",
+    options={
+        "value": argument("VALUE", """The value as JSON, such as true, 7 or '"text"'. Default: null."""),
+        "key": text("An idempotency key. The job gets only one signal with this key.", "KEY"),
+    },
+)
+def signal(
+    job: Annotated[str, typer.Argument(metavar="JOB", help="The job, by id, name or key, or a run as JOB@TIME.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="The name of the signal.")],
+    value: str | None,
+    key: str | None,
+    client: Client,
+) -> None:
+    """Send a signal to a job.
+
+    The handler's `ctx.wait_for` returns the value, or None if you give none. The store keeps a signal that comes before the wait.
+    Write `--` before a name or a value that begins with a dash.
+    """
+    sent = client.signal(job, name, _parsed(value), key=key)
+    words = f"sent signal {name!r} with the value {output.brief(_parsed(value))}"
+    if sent.duplicate:
+        words = f"already has signal {name!r} with key {key!r}"
+    output.report(sent._asdict(), f"{job}: {words}")
+
+
+def _parsed(value: str | None) -> Any:
+    if value is None:
+        return None
+    try:
+        return json.loads(value)
+    except (ValueError, RecursionError) as error:
+        as_text = word(json.dumps(value if len(value) <= 40 else "text", ensure_ascii=False))
+        raise UsageError(
+            f"the value is {value!r:.200}, not JSON: {error}; write true, 7, or text in double quotes, as in {as_text}"
+        ) from None

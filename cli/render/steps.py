@@ -1,0 +1,78 @@
+"""Describes steps, waits and signals, for `rota show` and the page of a job."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rota.cli.render.output import brief, duration, when
+from rota.sched.base.durations import seconds_between, size_text
+from rota.sched.model.steps import FOREVER, SHOWN, SHOWN_BYTES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rota.sched.store.views import JobView, Row
+
+
+def steps_of(view: JobView, run: Row) -> list[Row]:
+    """The steps of one run in their order. `over` says whether the run has ended or died."""
+    own = (step | {"over": "state" not in run} for step in view.steps if step["scheduled_for"] == run["scheduled_for"])
+    return sorted(own, key=lambda step: step["number"])
+
+
+def wakes_at(run: Row) -> str | None:
+    """The time at which a sleeping run wakes. None if only a signal wakes it."""
+    return None if run["retry_at"] == FOREVER else str(run["retry_at"])
+
+
+def step_took(step: Row) -> str:
+    """The duration of a step or wait. Empty until it has ended."""
+    return duration(max(0.0, seconds_between(step["begun_at"], step["ended_at"]))) if step["ended_at"] else ""
+
+
+def step_text(step: Row, most: int = 200) -> str:
+    """Says what a step has returned, what a wait waits for, or how it has ended."""
+    if step["signals"] is None:
+        return f"returned {_value(step, 'result', most)}"
+    if step["signal_name"]:
+        return f"got signal {step['signal_name']!r} with the value {_value(step, 'result', most)}"
+    until = f"until {when(step['until'])} UTC" if step["until"] else "without a timeout"
+    if not step["signals"]:
+        return f"{'slept' if step['ended_at'] else 'was to sleep' if step['over'] else 'sleeps'} {until}"
+    awaited = f"for signal {' or '.join(map(repr, step['signals']))}"
+    if step["ended_at"]:
+        return f"waited {awaited} {until}, and none came"
+    return f"{'was waiting' if step['over'] else 'waits'} {awaited} {until}"
+
+
+def signal_value(signal: Row, most: int = 200) -> str:
+    return _value(signal, "value", most)
+
+
+def signal_fate(signal: Row) -> str:
+    """Says which wait has taken a signal, and for which run it was sent."""
+    run = f", for the run of {when(signal['scheduled_for'])} UTC" if signal["scheduled_for"] else ""
+    return f"taken by wait {signal['taken_by']!r}{run}" if signal["taken_by"] else f"not taken by a wait{run}"
+
+
+def _value(row: Row, name: str, most: int) -> str:
+    size = row["bytes"] or 0
+    return f"({size_text(size)} of JSON, too large to show)" if size > SHOWN_BYTES else brief(row[name], most)
+
+
+def left_out(view: JobView) -> list[str]:
+    """A sentence for each list of the view that is full, and so may lack earlier rows."""
+    lists = {"steps": view.steps, "signals": view.signals}
+    return [f"Only the latest {SHOWN} {name} are shown." for name, rows in lists.items() if len(rows) >= SHOWN]
+
+
+def step_lines(steps: Sequence[Row]) -> Iterator[str]:
+    for step in steps:
+        took = f", took {step_took(step)}" if step["ended_at"] else ""
+        yield f"  step {step['step_name']!r} began at {when(step['begun_at'])} UTC{took}: {step_text(step)}"
+
+
+def signal_lines(view: JobView) -> Iterator[str]:
+    for each in view.signals:
+        sent = f"sent at {when(each['sent_at'])} UTC by {each['sent_by']}"
+        yield f"signal {each['signal_name']!r} with the value {signal_value(each)}: {sent}, {signal_fate(each)}"
