@@ -50,7 +50,6 @@ def _parsed(value: str | None) -> Any:
     try:
         return json.loads(value)
     except (ValueError, RecursionError) as error:
-        as_text = word(json.dumps(value if len(value) <= 40 else "text", ensure_ascii=False))
-        raise UsageError(
-            f"the value is {value!r:.200}, not JSON: {error}; write true, 7, or text in double quotes, as in {as_text}"
-        ) from None
+        as_text = json.dumps(value if len(value) <= 40 else "text", ensure_ascii=False)
+        remedy = f"write true, 7, or text in double quotes: {as_text}, which is {word(as_text)} in a shell"
+        raise UsageError(f"the value is {value!r:.200}, not JSON: {error}; {remedy}") from None
